@@ -1,4 +1,4 @@
-# Two nodes that act as one Redis, and their witness, with TLS and a password (docs/pair/docker.md).
+# Two nodes that act as one Redis server, and their witness, with TLS and a password (docs/pair/docker.md).
 #
 #   docker compose -f deploy/compose-pair.yaml up --build --wait
 #
@@ -20,7 +20,7 @@ x-node-settings: &node-settings
   LAMPPOST_REDIS_PASSWORD_FILE: /secrets/password
 
 services:
-  # Generates the cluster's secret once, derives the witness's secret from it, and ends.
+  # Generates the cluster's secret once, derives the witness's secret from it, and exits.
   secrets:
     build: ..
     image: lamppost:latest

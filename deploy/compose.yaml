@@ -3,7 +3,7 @@
 #   docker compose -f deploy/compose.yaml up --build
 #   docker compose -f deploy/compose.yaml exec lab bash
 #
-# All services share the network of the service lab, so the commands of docs/labs/lab.md work there as they are.
+# All services share the network of the service "lab", so the commands of docs/labs/lab.md work there unchanged.
 name: lamppost-labs
 
 x-service: &service
@@ -12,7 +12,7 @@ x-service: &service
   network_mode: service:lab
 
 services:
-  # A place for your commands. The link makes dist/lamppost work.
+  # A container in which you run your commands. The symbolic link makes the path dist/lamppost work.
   lab:
     build: ..
     image: lamppost:latest

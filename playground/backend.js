@@ -70,7 +70,7 @@ export class Backend {
       line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
     if (isWrite(verb)) this.traps.delete(id);
     const reason = this.timeline.push(line).match(/^\S+ replies ([A-Z_]+)$/m)?.[1];
-    if (reason) throw new Error(`The node has rejected the write: ${reason}. See docs/reference/api.md.`);
+    if (reason) throw new Error(`The node rejected the write: ${reason}. See docs/reference/api.md.`);
     return undefined;
   }
 
@@ -132,7 +132,7 @@ export class Backend {
   #get(words) {
     const { state = 'NODE_STATE_SERVING' } = this.#node(words[1]).status ?? {};
     if (state !== 'NODE_STATE_SERVING')
-      throw new Error(`${words[1]} rejects reads, because it is not ready. Let the time run.`);
+      throw new Error(`${words[1]} rejects reads, because it is not ready. Let the simulation run.`);
     this.#endWait();
     return this.#node(words[1]).mayRead
       ? this.#answer(words)

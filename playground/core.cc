@@ -196,9 +196,9 @@ class ObservedScript : public kv::testing::Script {
     }
     if (verb == "mend" && words.size() == 1 && cluster().size() > 0) return Note(0, "all links healed");
     constexpr std::pair<const char*, const char*> kNotes[] = {
-        {"cut", "cut"},          {"delay", "delayed"},   {"lose", "loses messages"},
+        {"cut", "cut"},          {"delay", "delayed"},   {"lose", "drops messages"},
         {"mend", "healed"},      {"pause", "paused"},    {"resume", "resumed"},
-        {"save", "disk copied"}, {"wipe", "disk wiped"}, {"restore", "old copy put back"}};
+        {"save", "disk copied"}, {"wipe", "disk wiped"}, {"restore", "old copy restored"}};
     for (const auto& [command, text] : kNotes) {
       if (verb != command || words.size() < 2) continue;
       const size_t arrow = words[1].find("->");
@@ -226,7 +226,7 @@ class ObservedScript : public kv::testing::Script {
       Insert(node, diagram::MakeNote("", first,
                                      absl::StrCat("saves its progress, an event with the number ", first)));
     if (has([](const Event& event) { return event.kind == Event::Kind::kConflict; })) {
-      Note(node, absl::StrCat("enters the conflict in the ledger and sends it; its clock is now ",
+      Note(node, absl::StrCat("records the conflict in the ledger and replicates it; its clock is now ",
                               LaneOf(node).counter));
     }
     if (!receipt_ || output.answers.empty() || output.answers.back().answer.refusal == kv::Refusal::kNone)

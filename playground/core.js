@@ -99,7 +99,7 @@ export class Timeline {
   // Runs a command in place of all commands after the position. Returns its output. After an error, nothing has changed.
   push(line = TICK) {
     if (this.position >= COMMANDS_MAX)
-      throw new Error('This simulation has reached its greatest length. Go back, or start a new cluster.');
+      throw new Error('This simulation has reached its maximum length. Go back, or start a new cluster.');
     const begin = performance.now();
     try {
       this.entries.splice(this.position, Infinity, { line, ...this.core.ask('run', line) });

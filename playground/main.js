@@ -31,7 +31,7 @@ Object.assign(CONDITIONS, {
     (page, ...words) => page.backend.latestLine(words.join(' '), page.backend.timeline.first),
   ],
   flying: [
-    '$3 is on its way from $1 to $2',
+    '$3 is in flight from $1 to $2',
     (page, from, to, key) =>
       page.backend.timeline
         .wire()
@@ -73,7 +73,7 @@ class ScriptTab {
       .slice(-OUTPUT_LINES_MAX);
     return [
       hint(
-        'These commands lead to the present state. The address of this page contains them: send it to share the state.',
+        'These commands lead to the current state. The address of this page contains them: send it to share the state.',
       ),
       make('textarea', {
         id: 'script',
@@ -171,7 +171,7 @@ class Playground extends Page {
 
   adviceFor(step) {
     if (step.time === 'stopped') return 'After a wrong click, undo the step.';
-    return !this.time.saved.isRunning && 'The time stands still: click Run.';
+    return !this.time.saved.isRunning && 'The simulation is stopped. Click Run.';
   }
 
   checkpoint() {
@@ -191,8 +191,8 @@ class Playground extends Page {
       return row(
         action('start', 'Start', 'start', id),
         action('wipe', 'Wipe its disk', 'wipe', id),
-        this.backend.latestLine(`save ${id}`) && action('restore', 'Put the old copy back', 'restore', id),
-        action('skip', 'Stay away for a day', 'tick', `${DAY_MS}ms`),
+        this.backend.latestLine(`save ${id}`) && action('restore', 'Restore the old copy', 'restore', id),
+        action('skip', 'Stay down for a day', 'tick', `${DAY_MS}ms`),
       );
     }
     const onchange = ({ target }) => (target.value ? traps.set(id, target.value) : traps.delete(id)) && this.render();
@@ -219,7 +219,7 @@ class Playground extends Page {
       button('clock', `Restart with the ${otherClock} clock`, changeClock),
       interrupted &&
         button('retry', 'Retry the write', () => this.attempt(() => this.backend.timeline.push(interrupted))),
-      hint(status.incarnationNumber ? `incarnation ${status.incarnationNumber}` : 'starting; this needs up to 2 s of running time'),
+      hint(status.incarnationNumber ? `incarnation ${status.incarnationNumber}` : 'starting; this takes up to 2 s of simulated time'),
     );
   }
 

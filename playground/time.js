@@ -13,15 +13,15 @@ const LISTED_MAX = 12;
 const ACTIONS = [
   ['deliver', 'Deliver', 'd'],
   ['drop', 'Drop', 'x'],
-  ['double', 'Double', 'c'],
+  ['double', 'Duplicate', 'c'],
   ['hold', 'Hold', 'h'],
   ['last', 'First', 'f'],
 ];
 const HELP = {
   deliver: 'Deliver it now',
-  drop: 'Lose it',
+  drop: 'Drop it',
   double: 'Send a second copy',
-  hold: 'Hold it back while the time runs',
+  hold: 'Hold it back while the simulation runs',
   last: 'Let it overtake all others',
 };
 
@@ -38,7 +38,7 @@ export class TimeView {
     this.#page = page;
     byId('diagram').prepend(
       create(make('div', { id: 'time' })),
-      create(make('section', { id: 'messages', 'aria-label': 'Messages on their way', tabindex: -1 })),
+      create(make('section', { id: 'messages', 'aria-label': 'Messages in flight', tabindex: -1 })),
     );
     byId('picture').after(create(make('svg', { id: 'flight', 'aria-hidden': 'true' })));
     for (const kind of ['pointerdown', 'focusin'])
@@ -150,9 +150,9 @@ export class TimeView {
       button('back', '‹ Back', () => this.#seek(this.#previousEvent()), { title: 'Undo the latest event (B)' }),
       button('run', saved.isRunning ? 'Stop' : 'Run', () => this.setRunning(!saved.isRunning), {
         class: 'primary',
-        title: 'Run or stop the time (R)',
+        title: 'Run or stop the simulation (R)',
       }),
-      button('step', 'Step ›', () => this.#step(), { title: 'Run until the next write arrives somewhere (S)' }),
+      button('step', 'Step ›', () => this.#step(), { title: 'Run until the next write arrives at a node (S)' }),
       make(
         'select',
         { id: 'speed', 'aria-label': 'Speed', onchange },
@@ -193,9 +193,9 @@ export class TimeView {
       messages.length > listed.length && ' The dots in the picture are heartbeats and answers.',
     ];
     return [
-      make('h2', {}, 'Messages on their way ', make('small', {}, others)),
+      make('h2', {}, 'Messages in flight ', make('small', {}, others)),
       shown.length === 0
-        ? hint('No write is on its way.')
+        ? hint('No write is in flight.')
         : make(
             'ul',
             {},

@@ -107,7 +107,7 @@ TEST_F(RunTest, ReportsTheStatusOfASingleNodeOrAllNodes) {
   EXPECT_EQ(json::parse(out_)["node_id"], "A");
   const std::string both = "127.0.0.1:" + std::to_string(node_.port()) + "," + DeadNode();
   EXPECT_EQ(Run({"--node", both, "status"}), 0);
-  EXPECT_THAT(out_, HasSubstr("no answer"));
+  EXPECT_THAT(out_, HasSubstr("no response"));
   EXPECT_EQ(Run({"--node", both, "status", "--all", "-o", "json"}), 0);
   EXPECT_EQ(json::parse(out_)["nodes"][0]["node_id"], "A");
   EXPECT_EQ(json::parse(out_)["nodes"][1]["error"]["code"], "UNAVAILABLE");
@@ -118,9 +118,9 @@ TEST_F(RunTest, ReportsTheStatusOfASingleNodeOrAllNodes) {
 
 TEST_F(RunTest, HealthTellsADeadNodeFromAMistakeOfTheCaller) {
   EXPECT_EQ(Run({"health"}), 0) << out_;
-  EXPECT_THAT(out_, StartsWith("Served and safe: A serves as the only node"));
+  EXPECT_THAT(out_, StartsWith("Healthy: A is the only node"));
   EXPECT_EQ(Run({"--node", DeadNode(), "health", "--wait", "300ms"}), 9);
-  EXPECT_THAT(out_, StartsWith("Not served: no node answers ("));
+  EXPECT_THAT(out_, StartsWith("Unavailable: no node responds ("));
   node_.service().RefuseNext(MakeError(absl::StatusCode::kUnauthenticated, "TOKEN_INVALID", "unknown token"));
   EXPECT_EQ(Run({"health", "--wait", "1h"}), 3);
   EXPECT_THAT(err_, HasSubstr("unknown token"));

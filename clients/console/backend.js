@@ -2,6 +2,9 @@
 //
 // The page knows a cluster only through four functions: `run` takes commands, `read` returns the state, `draw` returns the
 // diagram, and `prepare` begins a lesson. The other public functions serve the views that only a real cluster has.
+//
+// During a failure, any call can block until its deadline. So `read` waits only briefly, and only for the status of the
+// nodes. It reads keys and conflicts in the background, and marks every part of the state whose response is late.
 import { remembered } from './elements.js';
 import { witnessesOf } from './health.js';
 import {
@@ -12,9 +15,11 @@ import {
   isStale,
   listOf,
   protoDurationOf,
+  SAMPLED_INTERVAL_MS,
   serving,
   shortened,
   textOf,
+  WITNESS,
   withWholeVerb,
 } from './state.js';
 import { withExponents } from './values.js';
@@ -26,6 +31,13 @@ const MEMBERS_INTERVAL_MS = 10_000;
 const TIMEOUT_MS = 3000;
 const SLOW_MS = 500;
 const SLOW_PAUSE_FACTOR = 5;
+const STATUS_WAIT_MS = 400; // How long `read` waits for the status of a node.
+const LATE_MS = 1000; // If a response takes longer, the previous response no longer counts as current.
+// A browser opens only six connections to the console. The other two stay free for the status and the verdict.
+const ORDINARY_REQUESTS_MAX = 4;
+
+// The members of a node whose status is overdue.
+const LATE = { isLate: true, error: 'The node has not reported its status yet.' };
 
 // Returns a UUID version 7.
 export function newRequestId() {
@@ -53,11 +65,37 @@ const OPTIONS = {
 const requestOf = (options) =>
   Object.assign({}, ...options.map((word) => OPTIONS[word] ?? { ttl: `${word.replace('ttl=', '') / 1000}s` }));
 
+// Runs at most `count` tasks at a time. Further tasks wait, and start in the order of their arrival.
+class Limiter {
+  #free;
+  #waiting = [];
+
+  constructor(count) {
+    this.#free = count;
+  }
+
+  async run(task) {
+    if (this.#free > 0) --this.#free;
+    else await new Promise((start) => this.#waiting.push(start));
+    try {
+      return await task();
+    } finally {
+      if (this.#waiting.length > 0) this.#waiting.shift()();
+      else ++this.#free;
+    }
+  }
+}
+
 export class Backend {
+  onchange = () => {}; // Called when a read in the background has changed the state.
   servers = []; // The addresses of the function servers.
   #state = { nodes: [], keys: [], conflicts: [] };
   #membersAt = 0;
-  #dataStamp = ''; // Changes when the keys and conflicts have to be read again.
+  #limiter = new Limiter(ORDINARY_REQUESTS_MAX);
+  #tracing; // The pending request that extends the trace.
+  #query; // The {prefix, pinned} of the latest `read`; undefined while the timeline is closed.
+  // The latest read of keys and conflicts: {query, stamp, beganAt, isPending, hasFailed}.
+  #dataRead = {};
   #reads = 0; // Counts the reader's reads. A new read ends the wait of the previous one.
   // `notes` are for the diagram. `faults` has the faults of each node that they already mention.
   #saved;
@@ -77,7 +115,7 @@ export class Backend {
   }
 
   // Runs a command, such as ['put', 'A', 'x', '1']; docs/labs/teaching.md lists them. * stands for all other nodes.
-  // ['resolve-all', 'A', 'user/'] keeps the present values of all keys with a prefix.
+  // ['resolve-all', 'A', 'user/'] keeps the current values of all keys with a prefix.
   // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
   async run(command) {
     const [verb, node, ...words] = withWholeVerb(command);
@@ -149,23 +187,21 @@ export class Backend {
     return Promise.all([this.run(['session', 'off']), this.run(['mend'])]);
   }
 
-  // Returns the state (see state.js). One call at a time. The timeline passes {prefix, pinned}: the state then has the
-  // first keys and conflicts with the prefix, and the pinned keys, and the nodes are traced.
+  // Returns the state (see state.js). One call at a time. The timeline passes {prefix, pinned}: the nodes are then
+  // traced, and the state gets the pinned keys, and the first keys and conflicts with the prefix, in the background.
   async read(timeline) {
     const state = this.#state;
-    if (timeline) await this.trace();
+    this.#query = timeline;
+    if (timeline) this.trace();
     else state.isSampled = false;
     if (Date.now() > this.#membersAt + MEMBERS_INTERVAL_MS) this.#readMembers().catch(() => {});
-    const answered = answering(state);
     await this.#readNodes();
-    // The other nodes have answered before the silent one timed out. They may have lost it since.
-    if (answered.some((node) => node.error)) await this.#readNodes();
     if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
-    state.verdict = await this.#post(
+    state.verdict = await this.#postAtOnce(
       'verdict',
       state.nodes.map(({ address, error, status }) => (error ? { address, error } : { address, status })),
     );
-    if (timeline) await this.#followData(timeline);
+    if (timeline) this.#followData();
     state.hasSession = Boolean(this.#saved.session);
     state.unixMs = Date.now();
     return state;
@@ -173,12 +209,13 @@ export class Backend {
 
   // Draws the latest events. All options may be missing:
   //   events, width  the size of the drawing, in rows and pixels
-  //   until, steps   end at the `until` of an earlier answer, moved by so many events
+  //   until, steps   end at the `until` of an earlier result, moved by so many events
   //   key            "x" or "user/*"
   //   allEvents      true: also draw the events that concern no key
-  //   files          true: add the complete files `svg` and `html` to the answer
+  //   files          true: add the complete files `svg` and `html` to the result
   // Returns the members of RenderUpdate in clients/diagram/svg.h, and `until`.
   async draw(options) {
+    await this.#tracing;
     const notes = this.#saved.notes.map(({ at, ...note }) => ({ ...note, age_ms: Math.max(0, Date.now() - at) }));
     const update = await this.#post('diagram', { ...options, notes });
     this.#state.isSampled = update.isSampled;
@@ -187,7 +224,12 @@ export class Backend {
 
   // Lets the console trace the nodes until the page is due to ask again. `draw` reports why a trace fails.
   trace() {
-    return this.#post(document.hidden ? 'trace/hidden' : 'trace').catch(() => {});
+    this.#tracing ??= this.#post(document.hidden ? 'trace/hidden' : 'trace')
+      .catch(() => {})
+      .finally(() => {
+        this.#tracing = undefined;
+      });
+    return this.#tracing;
   }
 
   call(node, method, request, timeoutMs) {
@@ -212,65 +254,97 @@ export class Backend {
     this.servers = cluster.servers;
     this.#state.isReadOnly = cluster.read_only;
     this.#state.nodes = cluster.nodes.map((node) =>
-      Object.assign(known(node.id) ?? { error: 'Not asked yet.', entries: new Map(), faults: [] }, node),
+      Object.assign(known(node.id) ?? { ...LATE, entries: new Map(), faults: [] }, node),
     );
   }
 
-  // A node that has not answered before must not delay the others.
+  // Asks each node for its status, unless a call is still pending. Waits briefly for the new calls, except for those to
+  // nodes whose previous call has failed.
   async #readNodes() {
     const { nodes } = this.#state;
-    for (const node of nodes)
-      node.reading ??= this.#readNode(node).finally(() => {
+    const expected = [];
+    for (const node of nodes.filter(({ reading }) => !reading)) {
+      node.awaitedSince ??= performance.now();
+      node.reading = this.#readNode(node).finally(() => {
         node.reading = undefined;
       });
-    await Promise.all(nodes.filter((node) => !node.error || !node.wasRead).map((node) => node.reading));
+      if (!node.error || node.isLate) expected.push(node.reading);
+    }
+    await Promise.race([Promise.all(expected), new Promise((wake) => setTimeout(wake, STATUS_WAIT_MS))]);
+    for (const node of answering(this.#state))
+      if (performance.now() - node.awaitedSince > LATE_MS) Object.assign(node, LATE);
   }
 
   async #readNode(node) {
     const { changed } = node;
     const begin = performance.now();
-    const isDown = Boolean(node.error) && witnessesOf(this.#state, node).length === 0;
+    const isDown = Boolean(node.error) && !node.isLate && witnessesOf(this.#state, node).length === 0;
     if (isDown) node.notBefore = 0;
     if (begin < node.notBefore) return;
+    const call = (method) => this.#postAtOnce(`nodes/${node.id}/lamppost.kv.v1.${method}`);
     try {
-      const status = await this.call(node.id, 'KvService/Status');
-      const { faults = [] } = status.linkFaults ? await this.call(node.id, 'AdminService/ListLinkFaults') : {};
+      const status = await call('KvService/Status');
+      const { faults = [] } = status.linkFaults ? await call('AdminService/ListLinkFaults') : {};
       Object.assign(node, { status, faults, error: '', isConsoleDown: false });
       if (changed === node.changed) this.#noteFaults(node);
     } catch (error) {
       Object.assign(node, { faults: [], error: error.message, isConsoleDown: error.isConsoleDown });
     }
-    node.wasRead = true;
+    Object.assign(node, { isLate: false, awaitedSince: undefined });
     // The status of an overloaded node is expensive, so asking again at once would add to its load.
     const elapsedMs = Math.min(TIMEOUT_MS, performance.now() - begin);
     if (!isDown && elapsedMs > (this.#state.isSampled ? SLOW_MS : TIMEOUT_MS - SLOW_MS))
       node.notBefore = performance.now() + SLOW_PAUSE_FACTOR * elapsedMs;
   }
 
-  async #followData({ prefix, pinned }) {
-    const nodes = answering(this.#state);
-    const stamp = JSON.stringify([
-      prefix,
-      pinned,
-      nodes.map(({ id, status }) => [id, status.state, status.contentHash, status.ledgerOpen, status.tombstones]),
-      serving(this.#state).map(({ id }) => id),
+  // Changes whenever the keys and conflicts have to be read again.
+  get #dataStamp() {
+    const state = this.#state;
+    return JSON.stringify([
+      this.#query,
+      answering(state).map(({ id, status }) => [id, status.state, status.contentHash, status.ledgerOpen, status.tombstones]),
+      serving(state).map(({ id }) => id),
     ]);
-    if (stamp === this.#dataStamp) return;
-    this.#dataStamp = stamp;
-    await this.#readData(nodes, prefix, pinned);
   }
 
-  async #readData(nodes, prefix, pinned) {
-    const ask = (node, method, request) =>
-      this.call(node.id, method, request).catch(() => {
-        this.#dataStamp = '';
+  // Starts to read the keys and conflicts in the background, if they have changed and no such read is pending.
+  #followData() {
+    const last = this.#dataRead;
+    const query = JSON.stringify(this.#query);
+    const stamp = this.#dataStamp;
+    const isThrottled =
+      this.#state.isSampled && query === last.query && performance.now() < last.beganAt + SAMPLED_INTERVAL_MS;
+    if (!last.isPending && !isThrottled && (last.hasFailed || stamp !== last.stamp)) {
+      const read = { query, stamp, beganAt: performance.now(), isPending: true, hasFailed: last.hasFailed };
+      this.#dataRead = read;
+      this.#readData(answering(this.#state), this.#query).then((isComplete) => {
+        Object.assign(read, { isPending: false, hasFailed: !isComplete });
+        this.#markData();
+        this.onchange();
       });
+    }
+    this.#markData();
+  }
+
+  #markData() {
+    const { stamp, beganAt, isPending, hasFailed } = this.#dataRead;
+    this.#state.isDataOutdated = hasFailed || (isPending && performance.now() - beganAt > LATE_MS);
+    this.#state.isDataBehind = hasFailed || isPending || stamp !== this.#dataStamp;
+  }
+
+  // Puts the keys, entries and conflicts into the state. Returns false if some of them could not be read.
+  async #readData(nodes, { prefix, pinned }) {
+    const failed = new Set();
+    const ask = (node, method, request) => this.call(node.id, method, request).catch(() => void failed.add(node));
     const scan = (node) =>
       serving(this.#state).includes(node) ? ask(node, 'KvService/Scan', { prefix, pageSize: KEYS_MAX }) : undefined;
     const pages = await Promise.all(nodes.map(scan));
-    const found = [...new Set(pages.flatMap((page) => page?.entries ?? []).map(({ key }) => key))].sort();
+    const isListed = failed.size === 0 && pages.some(Boolean);
+    failed.clear(); // In a pair, a node that cannot run a Scan can still show its own copy of the known keys.
+    const known = isListed ? [] : this.#state.keys.filter((key) => key.startsWith(prefix));
+    const found = [...new Set([...known, ...pages.flatMap((page) => page?.entries ?? []).map(({ key }) => key)])].sort();
     const keys = [...new Set([...pinned, ...found.slice(0, KEYS_MAX)])];
-    // At a pair, only Explain shows a node's own copy. A scan omits deleted keys, but Get returns the version of the
+    // In a pair, only Explain shows a node's own copy. A scan omits deleted keys, but Get returns the version of the
     // deletion.
     const entryOf = async (node, page, key) => {
       if (!isPair(this.#state))
@@ -278,15 +352,19 @@ export class Backend {
       const explanation = await ask(node, 'AdminService/Explain', { key });
       return explanation && (explanation.current ?? {});
     };
-    const entries = await Promise.all(
-      nodes.map((node, i) => Promise.all(keys.map(async (key) => [key, await entryOf(node, pages[i], key)]))),
-    );
+    // Makes one call at a time, and stops at the first failure, so that a blocked node occupies only one connection.
+    const entriesOf = async (node, i) => {
+      const entries = new Map();
+      for (const key of keys) if (!failed.has(node)) entries.set(key, await entryOf(node, pages[i], key));
+      return entries;
+    };
+    const entries = await Promise.all(nodes.map(entriesOf));
     const conflicts = new Map();
     const [ledger] = nodes
       .filter((node) => node.status.ledgerOpen > 0)
       .sort((a, b) => b.status.ledgerOpen - a.status.ledgerOpen);
     for (const key of !ledger ? [] : ledger.status.ledgerOpen > CONFLICTS_MAX ? [...pinned, ''] : ['']) {
-      if (key && !key.startsWith(prefix)) continue;
+      if (failed.has(ledger) || (key && !key.startsWith(prefix))) continue;
       const request = { ...(key ? { key } : { prefix }), openOnly: true, pageSize: CONFLICTS_MAX };
       let page;
       do {
@@ -296,13 +374,14 @@ export class Backend {
         conflicts.set(identityOf(conflict), { ...conflict, node: ledger.id });
     }
     nodes.forEach((node, i) => {
-      node.entries = new Map(entries[i]);
+      node.entries = entries[i];
     });
     Object.assign(this.#state, {
       keys,
       conflicts: [...conflicts.values()],
       hasMoreKeys: found.length > KEYS_MAX || pages.some((page) => page?.nextPageToken),
     });
+    return isListed && failed.size === 0;
   }
 
   // With a session, asks again for as long as the node is behind.
@@ -329,6 +408,7 @@ export class Backend {
 
   // Changes both directions of the links. requestFor(to) returns the request for one direction.
   #changeLinks(node, other, method, requestFor) {
+    if (other === WITNESS) return this.#changeFault(node, method, requestFor(WITNESS)); // A witness calls no node.
     const others = other === '*' ? this.#state.nodes.map(({ id }) => id).filter((id) => id !== node) : [other];
     return Promise.all(
       others.flatMap((id) => [
@@ -364,22 +444,26 @@ export class Backend {
     this.#saved.notes = [...this.#saved.notes, note].slice(-NOTES_MAX);
   }
 
-  async #post(path, body = {}, timeoutMs = TIMEOUT_MS, toText = JSON.stringify) {
+  #post(...request) {
+    return this.#limiter.run(() => this.#postAtOnce(...request));
+  }
+
+  async #postAtOnce(path, body = {}, timeoutMs = TIMEOUT_MS, toText = JSON.stringify) {
     const headers = {
       'content-type': 'application/json',
       'x-lamppost-token': location.hash.slice(1),
       'connect-timeout-ms': timeoutMs,
     };
-    const answer = await fetch(path, { method: 'POST', headers, body: toText(body) }).catch(() => {
-      throw Object.assign(new Error('lamppost console does not answer. Start it again, and open its new address.'), {
+    const response = await fetch(path, { method: 'POST', headers, body: toText(body) }).catch(() => {
+      throw Object.assign(new Error('lamppost console is not responding. Restart it, and open its new address.'), {
         isConsoleDown: true,
       });
     });
-    if (answer.ok) return answer.json();
-    if (answer.headers.get('content-type') !== 'application/json') {
-      throw Object.assign(new Error(await answer.text()), { isConsoleDown: answer.status === 401 });
+    if (response.ok) return response.json();
+    if (response.headers.get('content-type') !== 'application/json') {
+      throw Object.assign(new Error(await response.text()), { isConsoleDown: response.status === 401 });
     }
-    const { message, details } = await answer.json();
+    const { message, details } = await response.json();
     throw Object.assign(new Error(message), { reason: details?.find((detail) => detail.debug?.reason)?.debug.reason });
   }
 }

@@ -1,5 +1,6 @@
-// The picture of the nodes and links, and the faults that a click on them injects.
+// The picture of the nodes, their witness and their links, and the faults that a click on them injects.
 import { button, byId, hint, make, row, show, tintOf } from './elements.js';
+import { healthOfWitness } from './health.js';
 import {
   clockOffsetMsOf,
   counterOf,
@@ -17,6 +18,7 @@ import {
   peerOf,
   relayOf,
   shortened,
+  WITNESS,
 } from './state.js';
 
 // In units of the picture.
@@ -27,6 +29,11 @@ const LETTER = { width: 7.2, height: 16 };
 const NOTABLE_LAG_MS = 500; // Under load, every link has a shorter lag.
 const RELAY_MS = 1000; // A third node relays a write after this time.
 
+// Stands for the witness among the nodes of the picture. The console does not call the witness, so it shows what the
+// nodes report about it.
+const WITNESS_NODE = { id: WITNESS, faults: [] };
+const hasWitness = (node) => Boolean(node.status?.pair?.witness?.url);
+
 // Shortens the beginning of a long id, because ids usually differ at their ends.
 function nameOf(node) {
   const [room, suffix] = isPaused(node) ? [3, ' paused'] : [10, ''];
@@ -34,7 +41,7 @@ function nameOf(node) {
 }
 
 function stateOf(node) {
-  if (node.error) return 'no answer';
+  if (node.error) return 'no response';
   const { pair } = node.status;
   if (pair && !pair.primary) return 'no primary';
   if (node.status.state !== 'NODE_STATE_SERVING') return enumWord(node.status.state);
@@ -63,6 +70,13 @@ function lookOf(a, b) {
     style: isCut ? 'cut' : condition ? 'disturbed' : 'whole',
     labels: parts.length > 0 ? [parts.join(', '), parts[0], '!'] : [],
   };
+}
+
+// As lookOf, for the link from a node to its witness.
+function lookOfWitnessLink(node) {
+  if (node.error || isPaused(node)) return { style: 'cut', labels: [] };
+  const label = describeFault(faultOf(node, WITNESS_NODE)) || (node.status.pair.witness.answers ? '' : 'down');
+  return label ? { style: 'cut', labels: [label, '!'] } : { style: 'whole', labels: [] };
 }
 
 // Returns the first label that fits on the line from a to b, with its box. Adds the box to `taken`.
@@ -126,15 +140,17 @@ export class ClusterView {
 
   render() {
     const { state } = this.#page;
-    const [a, b] = this.#chosen.map((id) => state.nodes.find((node) => node.id === id));
+    // The first place is at the top, and the others follow clockwise, so the first node stays on the left.
+    const parts = state.nodes.some(hasWitness) ? [WITNESS_NODE, ...[...state.nodes].reverse()] : state.nodes;
+    const [a, b] = this.#chosen.map((id) => parts.find((node) => node.id === id));
     const start = hint(
       state.isReadOnly
-        ? 'Click a link or a node for its state.'
+        ? 'Click a link or a node to see its state.'
         : 'Click a link to delay or cut it, or a node to pause it.',
     );
     const healAll = hasFaults(state) && this.#action('heal-all', 'Heal everything', 'mend');
-    const [controls, facts] = a && b ? this.#linkControls(a, b) : a ? this.#nodeControls(a) : [start];
-    show(byId('picture'), this.#picture(state.nodes));
+    const [controls, facts] = a ? this.#controls(a, b) : [start];
+    show(byId('picture'), this.#picture(parts));
     show(
       byId('chosen-part'),
       row(controls, healAll),
@@ -161,9 +177,9 @@ export class ClusterView {
       'div',
       { id: 'relay', class: 'row' },
       hint(
-        `${to.id} still gets the writes of ${from.id} after a second or two, because ${relayOf(state, from, to).id} relays them.`,
+        `${to.id} still receives the writes of ${from.id} after a second or two, because ${relayOf(state, from, to).id} relays them.`,
       ),
-      this.#action('all-ways', `${verb} all ways to ${to.id}`, ...command),
+      this.#action('all-ways', `${verb} all links to ${to.id}`, ...command),
     );
   }
 
@@ -175,9 +191,12 @@ export class ClusterView {
     const labels = [];
     const links = places.flatMap((a, i) =>
       places.slice(i + 1).map((b) => {
-        const look = lookOf(a.node, b.node);
+        const isToWitness = a.node === WITNESS_NODE;
+        if (isToWitness && b.node.status && !hasWitness(b.node)) return false;
+        const look = isToWitness ? lookOfWitnessLink(b.node) : lookOf(a.node, b.node);
+        const ids = nodes[0] === WITNESS_NODE ? [b.node.id, a.node.id] : [a.node.id, b.node.id];
         const ends = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
-        const attributes = this.#clickable('link', [a.node.id, b.node.id], look.style, look.labels[0] ?? look.style);
+        const attributes = this.#clickable('link', ids, look.style, look.labels[0] ?? look.style);
         const label = placeLabel(look.labels, a, b, taken);
         if (label)
           labels.push(
@@ -191,21 +210,27 @@ export class ClusterView {
         );
       }),
     );
-    const boxes = places.map(({ node, x, y }) =>
-      make(
+    const boxes = places.map(({ node, x, y }) => {
+      const { style, text } = this.#lookOfBox(node);
+      return make(
         'g',
-        this.#clickable(
-          'node',
-          [node.id],
-          `${tintOf(this.#page.state, node.id)}${node.error || isPaused(node) ? ' off' : ''}`,
-          isPaused(node) ? 'paused' : stateOf(node),
-        ),
+        this.#clickable('node', [node.id], style, isPaused(node) ? 'paused' : text),
         make('rect', { x: x - NODE.width / 2, y: y - NODE.height / 2, rx: 9, ...NODE }),
         make('text', { class: 'name', x, y: y - 3 }, nameOf(node)),
-        make('text', { x, y: y + 12 }, stateOf(node)),
-      ),
-    );
+        make('text', { x, y: y + 12 }, text),
+      );
+    });
     return make('svg', { viewBox: this.viewBox, role: 'group' }, links, labels, boxes);
+  }
+
+  // Returns the classes of the box of a node or of the witness, and the text below its name.
+  #lookOfBox(node) {
+    const { state } = this.#page;
+    if (node !== WITNESS_NODE)
+      return { style: `${tintOf(state, node.id)}${node.error || isPaused(node) ? ' off' : ''}`, text: stateOf(node) };
+    const health = healthOfWitness(state);
+    if (health?.record) return { style: 'witness', text: 'available' }; // At least one node has read its record.
+    return { style: 'witness off', text: health ? 'unavailable' : 'unknown' };
   }
 
   // Returns the attributes of a node or link that mouse and keyboard can choose.
@@ -236,13 +261,40 @@ export class ClusterView {
     return !this.#page.state.isReadOnly && button(id, text, () => this.#page.run(command));
   }
 
+  // Returns [controls, facts] for the chosen node or witness `a`, or for the link between `a` and `b`.
+  #controls(a, b) {
+    if (b) return b === WITNESS_NODE ? this.#witnessLinkControls(a) : this.#linkControls(a, b);
+    return a === WITNESS_NODE ? this.#witnessControls() : this.#nodeControls(a);
+  }
+
+  #witnessControls() {
+    const { url, word, detail, record } = healthOfWitness(this.#page.state) ?? {};
+    const facts = url
+      ? `${url} is ${word}${detail ? ` ${detail}` : ''}${record ? `; ${record}` : ''}.`
+      : 'No node is responding, so the state of the witness is unknown.';
+    return [make('b', {}, 'Witness'), hint(`${facts} The witness is a tiebreaker, and stores no keys.`)];
+  }
+
+  #witnessLinkControls(node) {
+    const { id } = node;
+    const { style, labels } = lookOfWitnessLink(node);
+    return [
+      [
+        make('b', {}, `Link ${id} – witness`),
+        this.#action('cut', 'Cut', 'cut', id, WITNESS),
+        this.#action('heal', 'Heal', 'mend', id, WITNESS),
+      ],
+      hint(`${id} → witness: ${style === 'whole' ? 'live' : (labels[0] ?? 'unknown')}.`),
+    ];
+  }
+
   #linkControls(a, b) {
     const action = (id, text, verb, ...words) => this.#action(id, text, verb, a.id, b.id, ...words);
     return [
       [
         make('b', {}, `Link ${a.id} – ${b.id}`),
         action('delay', 'Delay by 2 s', 'delay', '2000ms'),
-        action('lose', 'Lose half', 'lose', '50%'),
+        action('lose', 'Drop 50%', 'lose', '50%'),
         action('cut', 'Cut', 'cut'),
         action('heal', 'Heal', 'mend'),
       ],
@@ -266,10 +318,10 @@ export class ClusterView {
       hint(
         `${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}, `,
         `${enumWord(status.clockKind)} clock, ${enumWord(status.state)}. `,
-        offsetMs > 0 && `Its wall clock differs from that of a peer by ${durationOf(offsetMs)}. `,
+        offsetMs > 0 && `Its wall clock differs from a peer's by ${durationOf(offsetMs)}. `,
         status.writeRefusal
           ? `Rejects writes: ${enumWord(status.writeRefusal)}.`
-          : 'A pause drops its messages, which are sent again later; holding delays them.',
+          : 'Pause drops its messages, which are resent later. Hold only delays them.',
       ),
     ];
   }

@@ -96,7 +96,7 @@ export class ConflictsView {
         ? this.#list(matches)
         : make('p', { class: 'empty' }, conflicts.length > 0 ? 'No conflict matches.' : 'There are no conflicts.'),
       hint(
-        "In a conflict, neither writer knew the other's write. All nodes chose the same winner, and keep the loser here. ",
+        'A conflict is a pair of concurrent writes. All nodes choose the same winner, and the ledger keeps the loser. ',
         dropped > 0 && `The ledger was full, and has dropped about ${countOf(dropped, 'conflict')}.`,
       ),
     );
@@ -156,7 +156,8 @@ export class ConflictsView {
         Object.keys(SHOWN).map((name) => make('option', { selected: name === this.#shown }, name)),
       ),
       button('conflicts-reload', 'Refresh', reload),
-      this.#hasChanged && hint('The ledger has changed.'),
+      !this.#source && hint('No node is responding, so this list may be out of date.'),
+      this.#source && this.#hasChanged && hint('The ledger has changed.'),
       this.#ledger.hasMore && hint('There are more conflicts. Narrow the prefix, or use lamppost conflicts.'),
       count > 0 && pager({ first: this.#first, size: PAGE_ROWS, count, move }),
     );
@@ -176,7 +177,7 @@ export class ConflictsView {
         ? `all open conflicts${scope} (${numberOf(count)})`
         : countOf(count, 'conflict');
       const deed =
-        this.#asked === 'keepWinner' ? 'keep the present values' : 'overwrite the present values with the lost ones';
+        this.#asked === 'keepWinner' ? 'keep the current values' : 'overwrite the current values with the losing values';
       return [
         make('b', {}, `Resolve ${which}, and ${deed}?`),
         button('resolve-confirm', 'Resolve', () => this.#page.attempt(() => this.#resolve()), { class: 'danger' }),
@@ -187,8 +188,8 @@ export class ConflictsView {
       this.#isAllSelected = true;
     });
     return [
-      button('keep-winners', 'Keep the present values', ask('keepWinner'), { class: 'primary', disabled: count === 0 }),
-      button('keep-losers', 'Restore the lost values', ask('keepLoser'), { disabled: count === 0 }),
+      button('keep-winners', 'Keep the current values', ask('keepWinner'), { class: 'primary', disabled: count === 0 }),
+      button('keep-losers', 'Restore the losing values', ask('keepLoser'), { disabled: count === 0 }),
       make('span', {}, this.#report || `${numberOf(count)} selected`),
       count < open &&
         !this.#ledger.hasMore &&
@@ -202,7 +203,7 @@ export class ConflictsView {
     if (this.#isAllSelected && keep.keepLoser && (this.#hasChanged || this.#ledger.error)) {
       this.#asked = undefined;
       this.#isStale = true;
-      throw new Error('Nothing was restored, because the ledger has changed. Look at the new list, and try again.');
+      throw new Error('Nothing was restored, because the ledger has changed. Review the new list, and try again.');
     }
     const scopes = this.#isAllSelected
       ? [{ prefix: this.#prefix }]
@@ -237,7 +238,7 @@ export class ConflictsView {
     const heading = make('label', {}, this.#checkbox('select-page', open, open), 'Key');
     return table(
       'ledger',
-      [heading, 'Won', 'Lost', 'Why', 'Found', 'State'],
+      [heading, 'Winner', 'Loser', 'Reason', 'Found', 'State'],
       rows.map((conflict) => this.#row(conflict, open)),
     );
   }

@@ -23,24 +23,24 @@ import {
 const FIELD_WRITES_MAX = 50;
 
 const LEGEND = [
-  ['25@A', 'A version: A wrote the value when its Lamport clock showed 25. A hybrid clock shows a time in UTC.'],
-  ['25@A.1', 'The same, from the first incarnation of A. A node begins a new one when it may have lost its data.'],
+  ['25@A', 'A version: A wrote the value at Lamport time 25. A hybrid clock shows a time in UTC.'],
+  ['25@A.1', 'The same, with the incarnation of A, which changes when A may have lost its data.'],
   ['stale', 'Another node has a higher version.'],
-  ['lag 1', 'On a link: one end has not yet confirmed the latest write of 1 key.'],
+  ['lag 1', 'On a link: one of the two nodes has not yet confirmed the latest write of 1 key.'],
 ];
 
-// "10 at the start, +3 at A and -1 at B"
+// "10 initially, +3 on A and -1 on B"
 function describeParts({ start = 0, parts }) {
   const sums = new Map();
   for (const { nodeId, sum } of parts) sums.set(nodeId, (sums.get(nodeId) ?? 0n) + BigInt(sum));
-  return listOf([`${start} at the start`, ...[...sums].map(([id, sum]) => `${sum < 0 ? '' : '+'}${sum} at ${id}`)]);
+  return listOf([`${start} initially`, ...[...sums].map(([id, sum]) => `${sum < 0 ? '' : '+'}${sum} on ${id}`)]);
 }
 
 // "milk: A wrote 1 (25@A)."
 function describeFieldWrite({ field, version, value, increments, removed, hidden }, unixMs) {
   const change = removed ? 'removed it' : 'added it';
-  const deed = value ? `wrote ${textOf(value, 80)}` : increments ? `counted ${increments} in total` : change;
-  const fate = hidden ? ' A deletion or an expiry of the key has ended this write.' : '';
+  const deed = value ? `wrote ${textOf(value, 80)}` : increments ? `incremented it by ${increments} in total` : change;
+  const fate = hidden ? ' A deletion or an expiry of the key has superseded this write.' : '';
   return `${shortened(field, 80)}: ${version.nodeId} ${deed} (${versionOf(version, unixMs)}).${fate}`;
 }
 
@@ -53,13 +53,13 @@ function describeKey(node, explanation, unixMs) {
   return [
     `${node} has ${value ? `${kind} ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
     expiresAt && `Its expiry is ${new Date(expiresAt).toISOString().replace('T', ' ').slice(0, 19)} UTC.`,
-    merged && `${version.nodeId} wrote this version by itself, to merge concurrent ones.`,
+    merged && `${version.nodeId} wrote this version automatically, to merge concurrent versions.`,
     counter && `The value is the sum of ${describeParts(counter)}.`,
     ...fieldWrites.slice(0, FIELD_WRITES_MAX).map((write) => describeFieldWrite(write, unixMs)),
     (hasMoreFieldWrites || fieldWrites.length > FIELD_WRITES_MAX) && 'There are more fields; see lamppost explain.',
     stable
       ? 'Every node has this version on disk.'
-      : blockers && `${node} waits for ${blockers} to confirm that it is on disk.`,
+      : blockers && `${node} is waiting for ${blockers} to confirm that this version is on disk.`,
     ...rivals.map((conflict) => describeConflict(conflict, unixMs)),
   ];
 }
@@ -101,6 +101,12 @@ export class DataTab {
     const { state, read, prefix } = this.#page;
     const keys = state.keys.filter((key) => key.startsWith(prefix) && newestOf(state, key)?.version);
     return [
+      state.isDataOutdated &&
+        make(
+          'p',
+          { id: 'data-outdated' },
+          'The keys and conflicts below may be out of date, because a read is blocked or has failed.',
+        ),
       this.#conflicts(),
       make(
         'form',
@@ -117,8 +123,8 @@ export class DataTab {
       ),
       hint(
         state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
-        isPair(state) && 'The table shows the copy of each node, but every read and write runs at the primary. ',
-        'Click a value to read it, or a key to explain it, delete it or its fields, or change its expiry.',
+        isPair(state) && 'The table shows the copy of each node, but every read and write runs on the primary. ',
+        'Click a value to read it. Click a key to see its details, delete it or its fields, or change its expiry.',
       ),
       make(
         'dl',
@@ -139,13 +145,13 @@ export class DataTab {
       !page.state.isReadOnly &&
         make(
           'button',
-          { id: 'write-now', class: 'primary', title: 'Writes at all nodes with a value, at the same moment' },
+          { id: 'write-now', class: 'primary', title: 'Write each value on its node, all at the same time' },
           'Write',
         ),
       !page.state.isReadOnly &&
-        make('button', { id: 'add-now', title: 'Adds each number at its node; keeps an existing expiry' }, 'Increment'),
+        make('button', { id: 'add-now', title: 'Add each number on its node, and keep an existing expiry' }, 'Increment'),
       !page.state.isReadOnly &&
-        make('button', { id: 'add-member', title: "Adds each value at its node to the key's set" }, 'Add to set'),
+        make('button', { id: 'add-member', title: "Add each value to the key's set on its node" }, 'Add to set'),
       !isPair(page.state) &&
         make(
           'label',
@@ -191,7 +197,7 @@ export class DataTab {
       ),
       this.#condition &&
         !isPair(this.#page.state) &&
-        make('small', { id: 'no-lock' }, 'In a cluster, this is no lock: each node checks only its own copy.'),
+        make('small', { id: 'no-lock' }, 'In a cluster, this is not a lock: each node checks only its own copy.'),
     );
   }
 
@@ -206,7 +212,7 @@ export class DataTab {
       'tr',
       { id: 'inputs' },
       input('new-key', 'key', 'Key'),
-      this.#page.state.nodes.map(({ id }) => input(`value-${id}`, 'value', `Value at ${id}`)),
+      this.#page.state.nodes.map(({ id }) => input(`value-${id}`, 'value', `Value on ${id}`)),
     );
   }
 
@@ -222,7 +228,7 @@ export class DataTab {
     const isIncrement = buttonId === 'add-now';
     if (key === '' || targets.length === 0) return this.#reject('Enter a key, and a value under at least one node.');
     if (buttonId === 'add-member' && field !== '')
-      return this.#reject('A set has no fields. Empty the box Field, and enter each member under its node.');
+      return this.#reject('A set has no fields. Clear the Field box, and enter each member under its node.');
     if (isIncrement && targets.some(({ input }) => !/^[+-]?\d+$/.test(input.value)))
       return this.#reject('Increment needs integers. Enter a number such as 5 or -1.');
     const options = this.#condition ? [this.#condition] : [];
@@ -255,7 +261,7 @@ export class DataTab {
     });
     const deletions = () =>
       answering(page.state).map(({ id }) =>
-        button(`delete-${id}`, `Delete at ${id}`, () => page.run(['del', id, key])),
+        button(`delete-${id}`, `Delete on ${id}`, () => page.run(['del', id, key])),
       );
     return [
       make(
@@ -296,7 +302,7 @@ export class DataTab {
       make(
         'select',
         { id: 'changing-node', 'aria-label': 'Node that makes the change' },
-        answering(page.state).map(({ id }) => make('option', { value: id }, `At ${id}`)),
+        answering(page.state).map(({ id }) => make('option', { value: id }, `On ${id}`)),
       ),
       make('label', {}, 'Time to live ', shortInput('new-ttl', '90s', 'none')),
       button('expire', 'Set the expiry', expire),
@@ -347,7 +353,7 @@ export class DataTab {
       { class: isOld && 'stale' },
       button(`cell-${node.id}-${key}`, content, () => this.#page.run(['get', node.id, key]), {
         class: 'plain',
-        title: `Read ${key} at ${node.id}`,
+        title: `Read ${key} on ${node.id}`,
       }),
     );
   }
@@ -364,11 +370,11 @@ export class DataTab {
         'h2',
         {},
         `Conflict ledger: ${open} open `,
-        make('small', {}, prefix ? `The list shows those${scope}.` : "Neither writer knew the other's write."),
+        make('small', {}, prefix ? `The list shows the conflicts${scope}.` : 'These writes were concurrent.'),
       ),
       !state.isReadOnly &&
         state.conflicts.length > 1 &&
-        button('resolve-all', `Keep all present values${scope}`, () =>
+        button('resolve-all', `Keep all current values${scope}`, () =>
           this.#page.run(['resolve-all', state.conflicts[0].node, prefix]),
         ),
       make(
@@ -389,14 +395,14 @@ export class DataTab {
       ' ',
       button(`keep-${side}-${id}`, text, () => this.#page.run(['resolve', node, key, side, ...selection])),
     ];
-    const present = newestOf(state, key);
-    const value = field === undefined ? present?.value : fieldOf(present?.value, field);
+    const current = newestOf(state, key);
+    const value = field === undefined ? current?.value : fieldOf(current?.value, field);
     return make(
       'li',
       { id: `conflict-${id}` },
       describeConflict(conflict, state.unixMs),
       !state.isReadOnly && [
-        keep('winner', `Keep ${present ? textOf(value) : 'the present value'}`),
+        keep('winner', `Keep ${current ? textOf(value) : 'the current value'}`),
         keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
       ],
     );

@@ -1,5 +1,6 @@
 // The space-time diagram: follows the latest events, or stands still and moves by steps. viewer.js makes it interactive.
 import { byId, hint, show } from './elements.js';
+import { SAMPLED_INTERVAL_MS } from './state.js';
 
 const PAGE_EVENTS = 20;
 const FONT_PX = 14; // With this size of the page's text, the drawing has its original size.
@@ -12,10 +13,13 @@ function download(name, type, text) {
 
 export class DiagramView {
   events = 2 * PAGE_EVENTS; // In one drawing.
+  refreshingSince; // While `follow` waits for a drawing.
   #page;
+  #isDue = false; // `follow` was called during that wait.
+  #followedAt = -Infinity;
   #drawings = byId('drawings');
   #frozen; // {until, steps}; undefined while the diagram follows the cluster.
-  #shown = {}; // The backend's answer on the screen.
+  #shown = {}; // The backend's drawing on the screen.
   #requests = 0;
   #width = 0; // Of the room for the drawing, in pixels.
   #zoom = 1;
@@ -68,13 +72,22 @@ export class DiagramView {
     }).observe(this.#drawings);
   }
 
+  // Draws the latest events, unless the diagram is frozen. Keeps at most one such request pending.
   async follow() {
-    if (!this.#frozen) await this.#draw();
+    this.#isDue = Boolean(this.refreshingSince);
+    if (this.#isDue || this.#frozen) return;
+    if (this.#page.state.isSampled && performance.now() < this.#followedAt + SAMPLED_INTERVAL_MS) return;
+    this.#followedAt = this.refreshingSince = performance.now();
+    await this.#draw().finally(() => {
+      this.refreshingSince = undefined;
+    });
+    if (this.#isDue) await this.follow();
   }
 
   // Takes effect with the next refresh of the page.
   unfreeze() {
     this.#frozen = undefined;
+    this.#followedAt = -Infinity;
     this.#shown.drawing = undefined;
     show(byId('freeze'), 'Freeze');
     byId('freeze').className = '';

@@ -6,7 +6,7 @@ import { inexactNumberOf } from './values.js';
 
 const PAGE_SIZE = 10;
 const CALL_TIMEOUT_MS = 3_600_000;
-const CALLS_MAX = 3; // In progress. A browser opens only six connections, and the other views need some.
+const CALLS_MAX = 3; // In progress. One less than ORDINARY_REQUESTS_MAX in backend.js, so that the other views still work.
 const STATES = ['QUEUED', 'RUNNING', 'DONE', 'ABORTED'].map((state) => `CALL_STATE_${state}`);
 
 function parseParam(name, schema, text) {
@@ -52,7 +52,7 @@ const describeProgress = ({ fraction, message = '' }) =>
 
 function summaryOf({ outcome, abortReason, abortMessage, progress, state }) {
   if (outcome) return describeOutcome(outcome);
-  if (state === 'CALL_STATE_DONE') return 'a large result; ask again to get it';
+  if (state === 'CALL_STATE_DONE') return 'a large result; retry the call to get it';
   if (abortReason) return `${abortReason}: ${abortMessage}`;
   return progress ? describeProgress(progress) : '';
 }
@@ -87,7 +87,7 @@ export class FunctionsView {
       this.#list = {};
       this.#error = error.reason
         ? error.message
-        : `No function server answers at ${this.#page.backend.servers[this.#server]}. Start lamppost-rpc, or give the console its address with --server.`;
+        : `No function server is responding at ${this.#page.backend.servers[this.#server]}. Start lamppost-rpc, or give the console its address with --server.`;
     }
   }
 
@@ -185,7 +185,7 @@ export class FunctionsView {
 
   #checkRoom() {
     if (this.#running >= CALLS_MAX)
-      throw new Error(`This page already waits for ${CALLS_MAX} calls. Try again when one has ended.`);
+      throw new Error(`This page is already waiting for ${CALLS_MAX} calls. Try again when one of them has finished.`);
   }
 
   // Sets page.saved.call to {server, request, text, state}. The state is "running", "answered", "replayed", "rejected" or "lost".
@@ -197,10 +197,10 @@ export class FunctionsView {
     try {
       const { outcome, replayed } = await this.#ask('FunctionService/Call', request, CALL_TIMEOUT_MS);
       call.state = replayed ? 'replayed' : 'answered';
-      call.text = `${request.method}: ${shortened(describeOutcome(outcome), 10_000)}${replayed ? ' (the stored outcome; it did not run again)' : ''}.`;
+      call.text = `${request.method}: ${shortened(describeOutcome(outcome), 10_000)}${replayed ? ' (the stored outcome; the function did not run again)' : ''}.`;
     } catch (error) {
       call.state = error.reason ? 'rejected' : 'lost';
-      call.text = `${request.method}: ${error.message}.${error.reason ? '' : ' It may or may not have run.'}`;
+      call.text = `${request.method}: ${error.message}.${error.reason ? '' : ' The function may or may not have run.'}`;
     }
     --this.#running;
   }
@@ -208,7 +208,7 @@ export class FunctionsView {
   #again(id, { requestId, method, params }) {
     return (
       !this.#page.state.isReadOnly &&
-      button(id, 'Ask again with the same id', () =>
+      button(id, 'Retry with the same request id', () =>
         this.#page.attempt(() => this.#call({ requestId, method, params })),
       )
     );

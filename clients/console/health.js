@@ -16,7 +16,7 @@ export function membersOf(state) {
   for (const { nodeId, address, health } of settled.flatMap(({ status }) => status.peers ?? [])) {
     const id = nodeId || address;
     if (!members.has(id) && health === 'HEALTH_UNREACHABLE')
-      members.set(id, { id, address, error: 'It has not answered yet.', faults: [] });
+      members.set(id, { id, address, error: 'The node has not responded yet.', faults: [] });
   }
   return [...members.values()];
 }
@@ -29,7 +29,7 @@ const partnersOf = (state, node, word) =>
 export const witnessesOf = (state, node) =>
   answering(state).filter((other) => peerOf(other, node) && wordOf(peerOf(other, node)) !== 'unreachable');
 
-// How long the node has lacked a write of another node. A node that does not reach it only counts if none does,
+// How long the node has been missing a write of another node. A node that does not reach it only counts if none does,
 // because the others relay its writes.
 export function lagMsOf(state, node) {
   const witnesses = witnessesOf(state, node);
@@ -40,7 +40,7 @@ export function lagMsOf(state, node) {
 // The nodes decide whether a lag counts, so that the console and `lamppost status` agree.
 const msIfBehind = (peer, field) => (wordOf(peer) === 'behind' ? msOf(peer[field]) : 0);
 
-// How long the node has lacked a write of a peer that reaches it. An unreachable peer may have relayed its writes.
+// How long the node has been missing a write of a peer that reaches it. The writes of other peers may be relayed.
 const backlogMsOf = (state, node) =>
   Math.max(
     0,
@@ -51,23 +51,26 @@ const backlogMsOf = (state, node) =>
   );
 
 // Returns {tone, word, detail} for one member. Unlike Status.health, it does not blame a node for a peer that is down.
-// At the ends of a cut, it says what the node does for its clients.
+// During a network partition, it says what the node does for its clients.
 export function healthOfMember(state, node) {
   const { serving, waiting } = state.verdict;
+  if (node.isLate) return { tone: 'warning', word: 'slow to respond' };
   if (node.error)
     return { tone: 'bad', word: 'unreachable', detail: witnessesOf(state, node).length > 0 && 'from the console' };
   const cut = partnersOf(state, node, 'unreachable');
   const diverged = partnersOf(state, node, 'diverged');
   const detail =
     cut.length > 0
-      ? `cut off from ${namesOf(cut)}`
+      ? `partitioned from ${namesOf(cut)}`
       : node.status.state !== 'NODE_STATE_SERVING' && enumWord(node.status.state);
   if (diverged.length > 0) return { tone: 'bad', word: 'diverged', detail: `from ${namesOf(diverged)}` };
-  if (waiting.includes(node.id)) return { tone: 'warning', word: 'waits', detail };
+  if (waiting.includes(node.id)) return { tone: 'warning', word: 'waiting', detail };
   const isFilling = node.status.state === 'NODE_STATE_FILLING';
   if (isFilling || backlogMsOf(state, node) >= BEHIND_MS) return { tone: 'warning', word: 'behind', detail };
   if (cut.length === 0) return { tone: 'good', word: 'in sync', detail };
-  return serving.includes(node.id) ? { tone: 'good', word: 'serves', detail } : { tone: 'warning', word: 'runs', detail };
+  return serving.includes(node.id)
+    ? { tone: 'good', word: 'serving', detail }
+    : { tone: 'warning', word: 'running', detail };
 }
 
 // Returns {url, tone, word, detail, record} as the nodes see their witness, or undefined if they have none.
@@ -83,17 +86,24 @@ export function healthOfWitness(state) {
   const { named = [] } = witnessOf(reader);
   const record =
     named.length > 1
-      ? 'lets either node go on alone'
+      ? 'either node may serve without its peer'
       : named.length > 0
-        ? `lets only ${named[0]} serve alone`
-        : 'lets no node serve alone';
+        ? `only ${named[0]} may serve without its peer`
+        : 'neither node may serve without its peer';
   return detail
     ? { url, tone: 'warning', word: 'unavailable', detail, record }
-    : { url, tone: 'good', word: 'answers', record };
+    : { url, tone: 'good', word: 'available', record };
 }
 
 // Returns the headline for Page.judge. The sentence of a verdict begins with its level and a colon.
-export function headlineOf({ verdict: { served, safe, sentence, findings } }) {
+//
+// The verdict treats a late node as unreachable, and judges it by the reports of its peers. Those reports can prove a
+// problem, but the peers need a few seconds to notice a node that hangs. So a late node prevents a green headline.
+export function headlineOf(state) {
+  const { served, safe, sentence, findings } = state.verdict;
+  const late = state.nodes.filter((node) => node.isLate);
+  if (late.length > 0 && (safe || answering(state).length === 0))
+    return { tone: 'warning', word: 'No verdict', what: `Waiting for the status of ${namesOf(late)}.` };
   const [, word, what] = sentence.match(/^(.*?): (.*)$/s);
   const tone = !served ? 'bad' : safe && findings.length === 0 ? 'good' : 'warning';
   return { tone, word, what, advice: findings[0]?.advice };

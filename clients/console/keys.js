@@ -31,6 +31,7 @@ class Listing {
   rows = []; // KeyGroup and KeyValue, in the order of the keys.
   isComplete = false;
   error = '';
+  readAt = Date.now();
   #scan;
   #token;
   #keys; // The number of all keys, if there are more than the rows contain.
@@ -81,7 +82,7 @@ export class KeysView {
   #prefix = '';
   #first = 0; // The first row on the screen.
   #listing; // Undefined until the next refresh, if it is out of date.
-  // {key, entry, text, elements, isEditable, draft, isDeleting}. `entry` is a GetResponse; an edit has a `draft`.
+  // {key, readAt, entry, text, elements, isEditable, draft, isDeleting}. `entry` is a GetResponse; an edit has a `draft`.
   #chosen;
 
   constructor(page) {
@@ -138,7 +139,7 @@ export class KeysView {
   }
 
   async #choose(key) {
-    const chosen = { key };
+    const chosen = { key, readAt: Date.now() };
     this.#chosen = chosen;
     chosen.entry = await this.#call('Get', { key });
     const { value, nextPageToken } = chosen.entry;
@@ -184,8 +185,8 @@ export class KeysView {
       !isPair(page.state) &&
         make(
           'select',
-          { id: 'key-node', 'aria-label': 'Node that answers', onchange },
-          serving(page.state).map(({ id }) => make('option', { value: id, selected: id === this.#node }, `At ${id}`)),
+          { id: 'key-node', 'aria-label': 'Node to read from', onchange },
+          serving(page.state).map(({ id }) => make('option', { value: id, selected: id === this.#node }, `On ${id}`)),
         ),
       button('keys-reload', 'Refresh', () => page.attempt(() => this.#reload())),
       rows.length > PAGE_ROWS &&
@@ -203,6 +204,7 @@ export class KeysView {
       step('All keys', 0),
       parts.map((part, i) => [make('small', {}, '›'), step(shortened(part, 30), i + 1)]),
       make('small', { id: 'key-total' }, this.#listing?.summary),
+      this.#listing && make('small', { id: 'keys-read-at' }, `as of ${timeOf(this.#listing.readAt, Date.now())}`),
     );
   }
 
@@ -254,9 +256,9 @@ export class KeysView {
     const section = (...children) => make('section', { id: 'key-details', class: 'card' }, children);
     if (!this.#chosen) return section(make('p', { class: 'empty' }, 'Choose a key to see its value.'));
     const { state } = this.#page;
-    const { key, entry, text, draft } = this.#chosen;
+    const { key, readAt, entry, text, draft } = this.#chosen;
     const title = make('h2', {}, key);
-    const place = isPair(state) ? '' : ` at ${this.#node}`;
+    const place = isPair(state) ? '' : ` on ${this.#node}`;
     if (!entry?.value) return section(title, entry && hint(`This key has no value${place}.`));
     const { value, version, expiresAt, size, nextPageToken } = entry;
     const facts = [
@@ -269,6 +271,7 @@ export class KeysView {
         'Written by',
         [chip(state, version.nodeId), ' ', make('small', {}, `version ${versionOf(version, state.unixMs)}`)],
       ],
+      ['Read at', timeOf(readAt, state.unixMs)],
       value.text !== undefined && ['Length', `${numberOf(value.text.length)} characters`],
       (size || value.collection) && ['Elements', numberOf(size ?? 0)],
     ].filter(Boolean);
@@ -353,7 +356,7 @@ export class KeysView {
       ];
     if (chosen.isDeleting)
       return [
-        make('b', {}, 'Delete this key at all nodes?'),
+        make('b', {}, 'Delete this key on all nodes?'),
         button('key-confirm', 'Delete', () => write('Delete', () => ({})), { class: 'danger' }),
         cancel,
       ];

@@ -25,24 +25,24 @@ const isRead = (page, letter, key) => page.read?.node === nodeOf(page, letter).i
 
 // The words of "until:", each with its description and its test. $1, $2 and $3 stand for the following words, $* for all.
 export const CONDITIONS = {
-  agree: ['all nodes agree', (page) => agree(page.state)],
+  agree: ['all nodes have converged', (page) => agree(page.state) && !page.state.isDataBehind],
   healed: ['all links are healed', (page) => !hasFaults(page.state)],
   session: ['the session is on', (page) => page.state.hasSession],
   paused: ['{$1} is paused', (page, node) => isPaused(nodeOf(page, node))],
   held: ['the messages of {$1} are held', (page, node) => isHeld(page.state, nodeOf(page, node))],
   has: ['{$1} has $2', (page, node, key) => entryOf(page, node, key).value],
   value: ['{$1} has $2 = $3', (page, node, key, text) => entryOf(page, node, key).value?.text === text],
-  field: ['$2 has the field $3 at {$1}', (page, node, key, name) => fieldOf(entryOf(page, node, key).value, name)],
+  field: ['$2 has the field $3 on {$1}', (page, node, key, name) => fieldOf(entryOf(page, node, key).value, name)],
   wrote: [
-    'you write $2 at {$1}',
+    'you write $2 on {$1}',
     (page, node, key) =>
       entryOf(page, node, key).version?.nodeId === nodeOf(page, node).id &&
       Number(entryOf(page, node, key).version.counter) > page.lessons.place.clocks[nodeOf(page, node).id],
   ],
-  stale: ['$2 is stale at {$1}', (page, node, key) => isStale(page.state, key, entryOf(page, node, key))],
+  stale: ['$2 is stale on {$1}', (page, node, key) => isStale(page.state, key, entryOf(page, node, key))],
   conflict: ['$1 has an open conflict', conflictOf],
-  waits: ['a read of $2 waits at {$1}', (page, node, key) => isRead(page, node, key) && !page.read.entry],
-  read: ['you read $2 at {$1}', (page, node, key) => isRead(page, node, key) && page.read.entry],
+  waits: ['a read of $2 is waiting on {$1}', (page, node, key) => isRead(page, node, key) && !page.read.entry],
+  read: ['you read $2 on {$1}', (page, node, key) => isRead(page, node, key) && page.read.entry],
   call: ['a call is $1', (page, state) => page.saved.call?.state === state],
 };
 
@@ -139,7 +139,7 @@ export class Lessons {
     show(byId('lesson'), lesson?.steps[this.place.step] ? this.#card(lesson) : this.#invitation());
   }
 
-  // Starts a lesson on a cluster without faults. An empty title leaves the present lesson.
+  // Starts a lesson on a cluster without faults. An empty title leaves the current lesson.
   async start(title) {
     if (title && !(await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title))))) return;
     for (const id of ['new-key', 'new-field']) if (title && byId(id)) byId(id).value = '';

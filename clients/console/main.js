@@ -10,7 +10,6 @@ import { Page, TIMELINE } from './page.js';
 
 const INTERVAL_MS = 1000;
 const TIMELINE_INTERVAL_MS = 500;
-const SAMPLED_INTERVAL_MS = 4000; // Under load, the timeline asks the nodes less often.
 
 const backend = new Backend();
 const { lessons, allowsFaults } = await backend.open().catch((error) => {
@@ -19,15 +18,20 @@ const { lessons, allowsFaults } = await backend.open().catch((error) => {
 });
 const page = new Page(backend);
 page.judge = headlineOf;
+backend.onchange = () => page.state && page.render();
 page.views.push(new OverviewView(page), new KeysView(page), new ConflictsView(page), new FunctionsView(page));
 page.saved.view ??= allowsFaults ? TIMELINE : page.views[0].name;
+// A hidden page does not poll the nodes, so its verdict is old when the page becomes visible again.
+document.addEventListener('visibilitychange', () => {
+  page.markOutdated('The page was in the background.');
+  if (!document.hidden) page.refresh();
+});
 await page.refresh();
 if (!page.state?.isReadOnly && page.state?.nodes.length >= 3) page.lessons.load(lessons);
 for (;;) {
   if (!document.hidden) await page.refresh();
   else if (!page.view) await backend.trace();
-  const timelineMs = page.state?.isSampled ? SAMPLED_INTERVAL_MS : TIMELINE_INTERVAL_MS;
   await new Promise((wake) => {
-    setTimeout(wake, page.view ? INTERVAL_MS : timelineMs);
+    setTimeout(wake, page.view || page.state?.isSampled ? INTERVAL_MS : TIMELINE_INTERVAL_MS);
   });
 }

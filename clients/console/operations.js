@@ -59,27 +59,27 @@ const latency = (seconds) => (seconds === Infinity ? '> 10 s' : `≤ ${durationO
 const STATUS_ROWS = [
   { title: 'Clock', metric: '--clock', read: (status) => enumWord(status.clockKind) },
   {
-    title: 'Greatest offset to the wall clock of a peer',
+    title: 'Largest clock offset to a peer',
     metric: 'lamppost_kv_peer_clock_offset_seconds',
     read: clockOffsetMsOf,
     format: durationOf,
     alert: ['LamppostClocksDiffer', (ms) => ms > 1000],
   },
   {
-    title: 'Damaged parts (of 64)',
+    title: 'Divergent hash buckets (of 64)',
     metric: 'lamppost_kv_divergent_buckets',
     read: (status) => Math.max(0, ...peers(status).map((peer) => peer.divergentBuckets ?? 0)),
     alert: ['LamppostPeersDiverged', (count) => count > 0],
   },
   { title: 'Tombstones', metric: 'lamppost_kv_tombstones', read: (status) => status.tombstones },
   {
-    title: 'Tombstone collection blocked by',
+    title: 'Garbage collection of tombstones blocked by',
     metric: 'lamppost_kv_stable_blocked_by',
     read: (status) => status.blockedBy ?? [],
     format: blockersOf,
   },
   {
-    title: 'Conflicts that this node found',
+    title: 'Conflicts detected by this node',
     metric: 'lamppost_kv_conflicts_total',
     read: (status) => status.conflicts,
   },
@@ -87,13 +87,13 @@ const STATUS_ROWS = [
 
 const METRIC_ROWS = [
   {
-    title: 'Errors a second',
+    title: 'Errors per second',
     metric: 'lamppost_requests_total',
     read: (readings, name) => readings.rate(name, CLIENT_METHODS, /code="(?!OK")/),
     format: rate,
   },
   {
-    title: 'Writes a second',
+    title: 'Writes per second',
     metric: 'lamppost_kv_commit_writes',
     read: (readings, name) => readings.rate(`${name}_sum`),
     format: rate,
@@ -111,7 +111,7 @@ const METRIC_ROWS = [
     alert: ['LamppostMemoryNearLimit', (used, readings) => used > 0.9 * readings.gauge('lamppost_memory_max_bytes')],
   },
   {
-    title: 'Certificate ends',
+    title: 'Certificate expires',
     metric: 'lamppost_tls_certificate_expiry_timestamp_seconds',
     format: (seconds) => (seconds === 0 ? 'no TLS' : new Date(seconds * 1000).toISOString().slice(0, 10)),
     alert: ['LamppostCertificateEnds', (seconds) => seconds > 0 && seconds - Date.now() / 1000 < 604_800],
@@ -154,7 +154,7 @@ export class MoreNumbers {
 
   async refresh() {
     const pages = Object.entries(await this.#page.backend.readMetrics().catch(() => ({})));
-    this.#errors = pages.filter(([, { error }]) => error).map(([id, { error }]) => `No metrics of ${id} at ${error}.`);
+    this.#errors = pages.filter(([, { error }]) => error).map(([id, { error }]) => `Cannot read the metrics of ${id} at ${error}.`);
     this.#readings = new Map(
       pages
         .filter(([, { text }]) => text)
@@ -194,7 +194,7 @@ export class MoreNumbers {
         rows.sort((a, b) => hasAlert(b) - hasAlert(a)),
       ),
       hint(
-        'Rates include the requests of this page. ⚠ marks a value beyond the threshold of an alert; Prometheus fires the alert only if that lasts.',
+        'Rates include the requests of this page. ⚠ marks a value beyond the threshold of an alert; Prometheus fires the alert only if the condition persists.',
       ),
     ];
   }

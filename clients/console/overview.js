@@ -26,7 +26,7 @@ function shortDurationOf(ms) {
 const CHARTS = [
   {
     id: 'requests',
-    title: 'Requests a second',
+    title: 'Throughput, requests/s',
     read: (sample) => perSecond(sample.requests, sample),
     combine: sum,
     format: rateOf,
@@ -43,7 +43,7 @@ const CHARTS = [
   },
   {
     id: 'lag',
-    title: "Lag of each node's slowest peer",
+    title: 'Replication lag of the slowest peer',
     read: ({ lag }) => msOf(lag),
     combine: greatest,
     format: shortDurationOf,
@@ -51,7 +51,7 @@ const CHARTS = [
   },
   {
     id: 'conflicts',
-    title: 'Conflicts a second',
+    title: 'Conflicts per second',
     read: (sample) => perSecond(sample.conflicts, sample),
     combine: greatest, // Several nodes find the same conflict.
     format: rateOf,
@@ -104,7 +104,7 @@ export class OverviewView {
         ),
       this.#members(),
       make('div', { id: 'history' }, this.#charts(), this.#events()),
-      card('More numbers', this.#more.render()),
+      card('More metrics', this.#more.render()),
     ];
   }
 
@@ -136,7 +136,7 @@ export class OverviewView {
         make('th', { scope: 'row' }, chip(state, node.id), ' ', make('small', {}, node.address)),
         healthCell(healthOfMember(state, node)),
         isPair && make('td', { class: 'pair' }, describePair(status) ?? '–'),
-        make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
+        make('td', { class: 'number' }, answering(state).length > 0 ? durationOf(lagMsOf(state, node)) : '–'),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
         fact(`${status.disk?.nearlyFull ? '⚠ ' : ''}${bytesOf(status.disk?.freeBytes)}`, status.disk?.nearlyFull),
@@ -152,7 +152,7 @@ export class OverviewView {
         healthCell(witness),
         make('td', { class: 'pair' }, witness.record ?? '–'),
       );
-    const numberHeadings = ['Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
+    const numberHeadings = ['Lag', 'Keys', 'Size', 'Disk free', 'Uptime', 'Version'];
     const headings = ['Node', 'State', ...(isPair ? ['Pair'] : []), ...numberHeadings];
     return card(
       'Members',

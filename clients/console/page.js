@@ -7,6 +7,7 @@ import { Lessons } from './lessons.js';
 import { agree, describeAgreement, isStale, isWrite, numberOf, withWholeVerb } from './state.js';
 
 const PINNED_MAX = 10;
+const OUTDATED_MS = 2000; // If a refresh takes longer, the page marks its old content as out of date.
 
 // The name of the view with the picture of the nodes, the tabs and the diagram.
 export const TIMELINE = 'Timeline';
@@ -22,6 +23,7 @@ export class Page {
   // Returns the headline for a state: {tone, word, what, advice}. The word and the advice may be missing.
   judge = (state) => ({ tone: agree(state) ? 'good' : 'warning', what: describeAgreement(state) });
   #refreshed = Promise.resolve();
+  #outdated; // The headline that replaces the verdict while the whole state is out of date.
 
   // backend: an object with the functions run, read, draw and prepare of backend.js.
   constructor(backend) {
@@ -56,24 +58,34 @@ export class Page {
     }
   }
 
-  // Reads the state and shows it, after any refresh that is in progress. Waits for `pause()` before the diagram, so that an
-  // animation can spread the work over two frames.
+  // Reads the state and shows it, after any refresh that is in progress. Starts to refresh the open tab and the diagram,
+  // but does not wait for them. Waits for `pause()` before the diagram, so that an animation can spread the work over two
+  // frames.
   refresh(pause) {
     this.#refreshed = this.#refreshed
       .then(async () => {
         const { view } = this;
-        this.state = await this.backend.read(view ? undefined : { prefix: this.prefix, pinned: this.saved.pinned });
-        const tab = view ?? this.tab;
-        tab.refreshing ??= tab.refresh?.().finally(() => {
-          tab.refreshing = undefined;
-          this.render();
-        });
+        const timer = setTimeout(() => this.markOutdated('lamppost console is slow to respond.'), OUTDATED_MS);
+        this.state = await this.backend
+          .read(view ? undefined : { prefix: this.prefix, pinned: this.saved.pinned })
+          .finally(() => clearTimeout(timer));
+        this.#outdated = undefined;
+        this.#refreshTab(view ?? this.tab);
         this.render();
         await pause?.();
-        if (!view) await this.diagram.follow();
+        if (!view) this.diagram.follow();
       })
-      .catch((error) => this.showFailure(error));
+      .catch((error) => this.markOutdated(error.message, 'bad'));
     return this.#refreshed;
+  }
+
+  #refreshTab(tab) {
+    if (!tab.refresh || tab.refreshingSince) return;
+    tab.refreshingSince = performance.now();
+    tab.refresh().finally(() => {
+      tab.refreshingSince = undefined;
+      this.render();
+    });
   }
 
   get tab() {
@@ -103,19 +115,24 @@ export class Page {
   nodeControls(node) {} // Returns further controls for the chosen node.
   onStep(step) {} // A step of a lesson begins, or begins again.
   adviceFor(step) {} // Returns a sentence if the step cannot end without further help.
-  checkpoint() {} // Returns the present state as plain data, if `rewind` can return to it.
+  checkpoint() {} // Returns the current state as plain data, if `rewind` can return to it.
   rewind(checkpoint) {}
 
-  showFailure(error) {
-    this.#showHeadline({ tone: 'bad', what: error.message });
-    document.body.classList.add('disconnected');
+  // Replaces the verdict by the reason, and dims the page, until the backend returns a new state.
+  markOutdated(reason, tone = 'warning') {
+    this.#outdated = { tone, word: 'No verdict', what: reason, advice: this.state && 'The data below is out of date.' };
+    this.#showHeadline(this.#outdated);
+    document.querySelector('main').classList.add('outdated');
   }
 
   render() {
     const { state, view } = this;
     document.body.className = view ? '' : 'timeline';
     document.querySelector('main').hidden = false;
-    this.#showHeadline(this.judge(state));
+    document.querySelector('main').classList.toggle('outdated', Boolean(this.#outdated));
+    this.#showHeadline(this.#outdated ?? this.judge(state));
+    const isSlow = (part) => performance.now() - part.refreshingSince > OUTDATED_MS;
+    byId('slow').hidden = !(view ? [view] : [this.tab, this.diagram]).some(isSlow);
     byId('read-only').hidden = !state.isReadOnly;
     byId('sampled').hidden = !state.isSampled;
     const views = [...this.views, { name: TIMELINE }].map(({ name, count }) =>

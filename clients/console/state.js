@@ -1,11 +1,14 @@
 // Answers questions about the state of a cluster, and describes it in words. No side effects.
 //
-// A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}. That of a real cluster also
-// has a `verdict`, as `lamppost health -o json` prints it.
+// A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}. The state of a real cluster
+// also has:
+//   verdict         as `lamppost health -o json` prints it
+//   isDataBehind    the keys, entries and conflicts may be older than the status of the nodes
+//   isDataOutdated  the latest read of the keys, entries and conflicts is overdue or has failed
 // A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version, expiresAt}; a deleted key has
 // no value.
-// A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of
-// docs/reference/api.md.
+// A node without an error has a current status. If its status is merely overdue, a node has an error and `isLate`.
+// Status, faults, values, versions and conflicts have the JSON form of docs/reference/api.md.
 
 // Returns a command with its verb as one element: ['map', 'put', 'A', …] becomes ['map put', 'A', …].
 export const withWholeVerb = (words) =>
@@ -15,9 +18,13 @@ export const isWrite = (verb) => /^(put|incr|expire|del|map .*|set .*)$/.test(ve
 
 // The longest delay that a node accepts. The page calls such messages "held".
 export const HOLD_MS = 3_600_000;
+// Under load, the timeline reads its table and its diagram only at this interval.
+export const SAMPLED_INTERVAL_MS = 4000;
+// The name of a pair's witness as the target of a link fault.
+export const WITNESS = 'witness';
 
 export const answering = (state) => state.nodes.filter((node) => !node.error);
-// At a pair, every read and write of keys runs at the primary, whichever node gets it.
+// In a pair, every read and write of keys runs on the primary, whichever node receives it.
 export const isPair = (state) => state.nodes.some(({ status }) => status?.pair);
 // The nodes that can answer such a call now.
 export const serving = (state) => answering(state).filter(({ status }) => !status.pair || status.pair.primary);
@@ -159,7 +166,7 @@ export function describeFault(fault = {}) {
     fault.cut && 'cut',
     msOf(fault.delay) && (msOf(fault.delay) >= HOLD_MS ? 'held' : `+${durationOf(msOf(fault.delay))}`),
     fault.drop && `${Math.round(fault.drop * 100)}% lost`,
-    fault.duplicate && 'copies',
+    fault.duplicate && 'duplicated',
     (fault.reorder || msOf(fault.jitter)) && 'reordered',
   ]
     .filter(Boolean)
@@ -184,13 +191,13 @@ const waitsFor = (node, other) =>
 
 // Says that the nodes agree, or which node waits for which.
 export function describeAgreement(state) {
-  if (agree(state)) return `All nodes agree: content hash ${state.nodes[0].status.contentHash.slice(0, 8)}.`;
+  if (agree(state)) return `All nodes have converged: content hash ${state.nodes[0].status.contentHash.slice(0, 8)}.`;
   const nodes = answering(state);
   const away = state.nodes.filter((node) => node.error).map((node) => node.id);
-  const start = away.length > 0 ? `No answer from ${listOf(away)}. The others` : 'The nodes';
-  if (nodes.length === 0) return 'No node answers.';
-  if (nodes.length === 1) return `No answer from ${listOf(away)}. Only ${nodes[0].id} answers.`;
-  if (nodes.every((node) => node.status.contentHash === nodes[0].status.contentHash)) return `${start} agree.`;
+  const start = away.length > 0 ? `No response from ${listOf(away)}. The other nodes` : 'The nodes';
+  if (nodes.length === 0) return 'No node is responding.';
+  if (nodes.length === 1) return `No response from ${listOf(away)}. Only ${nodes[0].id} is responding.`;
+  if (nodes.every((node) => node.status.contentHash === nodes[0].status.contentHash)) return `${start} have converged.`;
   const waiting = new Map(); // The waiting nodes, by the nodes that they wait for.
   for (const node of nodes) {
     const ahead = nodes.filter((other) => waitsFor(node, other));
@@ -198,7 +205,7 @@ export function describeAgreement(state) {
     if (names) waiting.set(names, [...(waiting.get(names) ?? []), node.id]);
   }
   const parts = [...waiting].map(
-    ([ahead, ids]) => `${listOf(ids)} ${ids.length === 1 ? 'waits' : 'wait'} for ${ahead}`,
+    ([ahead, ids]) => `${listOf(ids)} ${ids.length === 1 ? 'is' : 'are'} missing writes from ${ahead}`,
   );
   return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
 }
@@ -208,7 +215,7 @@ export function describePair({ pair }) {
   if (!pair) return undefined;
   const { primary, epoch = 0, inSync = [] } = pair;
   const start = primary ? `primary ${primary}` : 'no primary';
-  return primary && inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
+  return primary && inSync.length > 0 ? `${start}, epoch ${epoch}, in-sync set: ${inSync.join(', ')}` : start;
 }
 
 // Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.
@@ -225,12 +232,12 @@ export function reasonOf({ winner, loser, decidedBy, field }) {
     CONFLICT_RULE_COUNTER: isTime(low)
       ? `its timestamp is ${durationOf(Math.ceil((high - low) / 1000))} later`
       : `its counter ${high} is higher than ${low}`,
-    CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
-    CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
+    CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} sorts after ${loser.version.nodeId}`,
+    CONFLICT_RULE_INCARNATION: 'the counters and node ids are equal, and its incarnation is newer',
     CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${field !== undefined ? 'earlier elements, and their increments' : 'increments and renewals, even those with a higher version'}`,
-    CONFLICT_RULE_EXPIRY: 'the value had already expired at its node',
-    CONFLICT_RULE_UNDO: 'a former primary undid the later write, which it had not acknowledged',
-    CONFLICT_RULE_TYPE: 'of two types, the one with the latest addition wins',
+    CONFLICT_RULE_EXPIRY: 'the value had already expired on its node',
+    CONFLICT_RULE_UNDO: 'a former primary rolled back the later write, which it had not acknowledged',
+    CONFLICT_RULE_TYPE: 'the types differ, and the type with the latest addition wins',
   }[decidedBy];
 }
 
@@ -239,7 +246,7 @@ export function describeConflict(conflict, unixMs) {
   const side = (write) => `${outcomeOf(write)} (${versionOf(write.version, unixMs)})`;
   if (conflict.decidedBy === 'CONFLICT_RULE_UNDO') {
     const before = winner.value ? side(winner) : 'no value';
-    return `${shortened(key, 80)}: a former primary undid ${side(loser)}, which it had not acknowledged; back to ${before}.`;
+    return `${shortened(key, 80)}: a former primary rolled back ${side(loser)}, which it had not acknowledged. The key reverted to ${before}.`;
   }
   const place = field === undefined ? '' : `, field ${shortened(field, 80)}`;
   return `${shortened(key, 80)}${place}: ${side(winner)} won over ${side(loser)}, because ${reasonOf(conflict)}.`;
@@ -247,6 +254,6 @@ export function describeConflict(conflict, unixMs) {
 
 // read: {node, key, entry, isStale}, without an entry until the node has answered.
 export function describeRead({ node, key, entry, isStale: isOld }) {
-  if (!entry) return `The read of ${key} waits at ${node}…`;
-  return `${node} answered: ${key} ${entry.value ? `= ${textOf(entry.value, 500)}` : 'has no value'}.${isOld ? ' This read was stale.' : ''}`;
+  if (!entry) return `The read of ${key} is waiting on ${node}…`;
+  return `${node} responded: ${key} ${entry.value ? `= ${textOf(entry.value, 500)}` : 'has no value'}.${isOld ? ' This read was stale.' : ''}`;
 }

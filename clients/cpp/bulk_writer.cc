@@ -100,7 +100,7 @@ void BulkWriter::BreakIfStalled() {
     for (const std::shared_ptr<Batch>& batch : batches_) {
       if (batch->sent) batch->worst = std::max(batch->worst, Effect::kPossible);
     }
-    Fail(absl::CancelledError("no node answered in time"), "");
+    Fail(absl::CancelledError("no node responded in time"), "");
     if (context_ != nullptr) context_->TryCancel();
     changed_.notify_all();
   }
@@ -191,8 +191,8 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
   std::lock_guard<std::mutex> lock(mutex_);
   context_ = nullptr;
   if (stalled_) {
-    end.status =
-        absl::DeadlineExceededError(absl::StrCat("the node has not answered for ", StallMs(options_), " ms"));
+    end.status = absl::DeadlineExceededError(
+        absl::StrCat("the node has not responded for ", StallMs(options_), " ms"));
   } else if (end.status.ok() && (is_full_ ? next_ > 0 : !batches_.empty())) {
     end.status = absl::UnavailableError("the node ended the stream");
   } else if (ErrorReason(end.status) == kProxyBodyLimit && !is_short_) {

@@ -191,7 +191,7 @@ TEST(BulkWriterTest, FailsIfNoAnswerArrivesInTime) {
   });
   const BulkEnd end = WriteOneBatch(OptionsFor({silent.port()}), time);
   EXPECT_EQ(end.status.code(), absl::StatusCode::kDeadlineExceeded) << end.status;
-  EXPECT_THAT(std::string(end.status.message()), ::testing::HasSubstr("not answered for 9000 ms"));
+  EXPECT_THAT(std::string(end.status.message()), ::testing::HasSubstr("not responded for 9000 ms"));
   EXPECT_EQ(end.outcome, Outcome::kUnknown);
   over = true;
 }

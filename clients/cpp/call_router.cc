@@ -119,11 +119,11 @@ absl::StatusOr<CallRouter::Server> CallRouter::ServerWith(const std::string& sto
   // Returns UNAVAILABLE, because a refusal would make the command give up early.
   if (failure.ok()) {
     return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch,
-                     "no server has the request store in which the call may have run any more");
+                     "the call may have run in a request store that no server uses any more");
   }
   return MakeError(
       absl::StatusCode::kUnavailable, reasons::kNotConnected,
-      absl::StrCat(failure.message(), ", and no other server answers that shares its request store"));
+      absl::StrCat(failure.message(), ", and no other server that shares its request store responds"));
 }
 
 absl::StatusOr<std::string> CallRouter::StoreOf(const ServerStubs& server, Deadline deadline) {
@@ -139,7 +139,7 @@ absl::StatusOr<std::string> CallRouter::AskForStore(const ServerStubs& server, D
   if (!status.ok()) return status;
   if (response.request_store_id().empty()) {
     return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
-                     absl::StrCat(server.name, " has not named its request store"));
+                     absl::StrCat(server.name, " did not identify its request store"));
   }
   const std::vector<Server> servers = pool_->All();
   std::lock_guard<std::mutex> lock(mutex_);

@@ -7,8 +7,8 @@
 // | may have run anywhere: the caller's id   | the store that knows the id, or else that of the first    |
 // |                                          | server. Until then, it waits for all servers of the list. |
 //
-// The last case has one exception. If all servers that answer use one store in etcd, the others are assumed
-// to use it, too. Otherwise one dead server would stop all such calls.
+// The last case has one exception. If all servers that respond use the same store in etcd, the other servers
+// are assumed to use that store, too. Otherwise one dead server would block all such calls.
 #ifndef LAMPPOST_CLIENTS_CPP_CALL_ROUTER_H_
 #define LAMPPOST_CLIENTS_CPP_CALL_ROUTER_H_
 
@@ -26,8 +26,8 @@
 
 namespace lamppost::client {
 
-// Asks each server for the id of its store, and remembers the answer. An outdated id does no harm, because
-// the server checks it. A pool with a single server is asked nothing. Thread-safe.
+// Asks each server for the id of its store, and caches the id. An outdated id does no harm, because the
+// server checks it. If the pool has only one server, the router does not ask. Thread-safe.
 class CallRouter {
  public:
   using Server = ServerPool::Server;
@@ -40,8 +40,8 @@ class CallRouter {
                                      int64_t timeout_ms);
   std::vector<Address> ServersOf(const std::string& store_id);
 
-  // Returns the first server that knows the request id, or else one at which it has expired, or else the
-  // first server. Fails instead of the last choice if a server of the list does not answer.
+  // Returns the first server that knows the request id, or else a server on which the id has expired, or else
+  // the first server. In the last case, fails instead if any server in the list does not respond.
   absl::StatusOr<Server> Search(const std::string& request_id, int64_t timeout_ms);
 
   // Call it if the server has rejected the id of its store.

@@ -1,4 +1,4 @@
-// The client of lamppost-kv: a cluster or pair behind one object, with deadlines, retries and fail-over.
+// The client for lamppost-kv: one object for a whole cluster or pair, with deadlines, retries and failover.
 //
 //   auto nodes = lamppost::ParseAddresses("http://10.0.0.1:8000,http://10.0.0.2:8000");
 //   lamppost::client::ClientOptions options;
@@ -8,7 +8,7 @@
 //   if (put.outcome == lamppost::client::Outcome::kUnknown) …
 //
 // Every write has a request id, generated before the first attempt, so a retried write is applied once. The
-// client keeps a Lamport clock, which it carries from node to node, and optionally a ClientSession.
+// client maintains a Lamport clock, which it carries from node to node, and optionally a ClientSession.
 //
 // Thread-safe. Calls block and do not throw.
 #ifndef LAMPPOST_CLIENTS_CPP_CLIENT_H_
@@ -40,15 +40,15 @@
 
 namespace lamppost::client {
 
-// A client's session: a version vector that keeps its reads from going back in time on any node
-// (docs/internals/protocol.md, Sessions).
+// A client's session: a version vector that provides read-your-writes and monotonic reads on any node (see
+// "Sessions" in docs/internals/protocol.md).
 //
-// A client sends its session with each call and merges the session of each answer. Several clients can share
-// one. Thread-safe.
+// A client sends its session with each call, and merges the session from each response into it. Several
+// clients can share a session. Thread-safe.
 class ClientSession {
  public:
-  // Beyond it, the entries with the lowest counters are dropped, which belong to old incarnations. Nodes
-  // accept ten times as many.
+  // Beyond this limit, the session drops the entries with the lowest counters, which belong to old
+  // incarnations. Nodes accept ten times as many entries.
   static constexpr size_t kVersionVectorEntriesMax = 1000;
 
   ClientSession() = default;
@@ -66,17 +66,18 @@ class ClientSession {
 
 // Options of a client. Plain values.
 struct ClientOptions {
-  // Null: plain text. services/security/tls.h creates them.
+  // TLS credentials, which services/security/tls.h creates. Null: plain text.
   std::shared_ptr<grpc::ChannelCredentials> credentials;
-  // In order of preference; at least one. Calls move on to the next node when one fails, and return to an
-  // earlier node about 5 s after it has caught up with all that this client has seen.
+  // The nodes, in order of preference; at least one. When a node fails, calls move on to the next node. They
+  // return to a preferred node about 5 s after that node has caught up with everything this client has seen.
   std::vector<Address> nodes;
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 10'000;
   RetryOptions retry;
   AttemptObserver observer;
-  // The client's session. Reads then never go back in time, and include the client's own writes, on any node.
-  // If a node is behind, the client waits briefly and then tries the next one. Null: no session.
+  // With a session, reads on any node include the client's own writes, and never return older data than the
+  // client has already seen. If a node is behind, the client waits briefly and then tries the next node.
+  // Null: no session.
   std::shared_ptr<ClientSession> session;
 };
 
@@ -90,38 +91,39 @@ struct ClientEnvironment {
 
 // Options of a single call.
 struct CallOptions {
-  // Replaces ClientOptions::timeout_ms.
+  // Overrides ClientOptions::timeout_ms.
   std::optional<int64_t> timeout_ms;
-  // For writes: 1 to 64 printable ASCII characters without spaces. Empty: the client generates one. An
-  // earlier call may have used the caller's id, so the outcome is unknown if no node runs this call.
+  // For writes: 1 to 64 printable ASCII characters without spaces. Empty: the client generates an id. If you
+  // set the id, an earlier call may have used it, so the outcome is unknown if no node runs this call.
   std::string request_id = {};
-  // For Put, increments and updates of maps and sets: the time to live of the key. Unset: a Put does not
-  // expire, and the others keep the expiry.
+  // For Put, increments and updates of maps and sets: the time to live of the key. Unset: a key written by
+  // Put does not expire, and the other calls keep the key's expiry.
   std::optional<int64_t> ttl_ms = {};
-  // For writes: the number of members that must have the write on stable storage. 0 means 1. If fewer have it
-  // by the deadline, the outcome is kPending.
+  // For writes: the number of members that must have the write on stable storage. 0 means 1. If fewer members
+  // have the write by the deadline, the outcome is kPending.
   uint32_t replicas = 0;
-  // Increments and conditional writes with the caller's request_id may be retries, so in a cluster they go
-  // to one node only: to this one (host:port), or else to the node that an id from Result::request_id stands
-  // for, or else to the first one. NODE_UNKNOWN if the client has no such node. At a pair, they only begin
-  // there.
+  // If you set request_id, an increment or a conditional write may be a retry, so in a cluster it goes to
+  // only one node. That is this node (host:port) if it is set; otherwise the node that an id from
+  // Result::request_id identifies; otherwise the first node. The call fails with NODE_UNKNOWN if that node is
+  // not in the client's list. In a pair, the call starts on that node but may move to the other node.
   std::string node = {};
-  // For writes of a single key: FAILED_PRECONDITION (CONDITION_FAILED) unless the condition holds at the
-  // answering node. In a cluster, a condition is no lock: the same write can succeed at two nodes. If
-  // Result::outcome is kUnknown, an earlier attempt may have written the key in spite of this error.
+  // For writes to a single key: the write fails with FAILED_PRECONDITION (CONDITION_FAILED) unless the
+  // condition holds on the responding node. In a cluster, a condition is not a lock: the same write can
+  // succeed on two nodes. If Result::outcome is kUnknown, an earlier attempt may have written the key despite
+  // this error.
   std::optional<v1::Condition> condition = {};
-  // For increments, updates and changes of the expiry: keeps the expiry of a key that has one.
+  // For increments, updates and expiry changes: if the key already has an expiry, keep it.
   bool if_no_expiry = false;
 };
 
-// Changes of a map. Name at least one field, and each field only once.
+// Changes to a map. Name at least one field, and each field only once.
 struct MapUpdate {
   std::map<std::string, v1::Value> put = {};  // Text or data.
   std::vector<std::string> remove = {};
   std::map<std::string, int64_t> increment = {};
 };
 
-// Changes of a set. Name at least one member, and none in both lists.
+// Changes to a set. Name at least one member, and do not name a member in both lists.
 struct SetUpdate {
   std::vector<std::string> add = {};
   std::vector<std::string> remove = {};
@@ -129,8 +131,8 @@ struct SetUpdate {
 
 // The result of a call. `response` is only valid if ok().
 //
-// Errors are those of the server, with its reason in ErrorReason(status), and some of the client itself:
-// UNAVAILABLE (NOT_CONNECTED); DEADLINE_EXCEEDED (TIMEOUT, or no reason if a single attempt timed out);
+// An error from the server has its reason in ErrorReason(status). The client itself can also return
+// UNAVAILABLE (NOT_CONNECTED); DEADLINE_EXCEEDED (TIMEOUT, or no reason if a single attempt timed out); and
 // INVALID_ARGUMENT for an invalid request id or text that is not UTF-8, with the reason that a server would
 // give.
 template <typename Response>
@@ -156,63 +158,68 @@ std::map<absl::string_view, const v1::Value*> SortedFields(const v1::MapValue& m
 v1::Condition IfAbsent();
 v1::Condition IfPresent();
 v1::Condition IfVersion(const clock::v1::Timestamp& version);
-// `value` must be text or data. The call then needs the role read, too.
+// `value` must be text or data. A call with this condition also requires the read role.
 v1::Condition IfValue(v1::Value value);
-// Returns an operation that changes nothing, but lets its batch fail unless the condition holds for this key.
+// Returns an operation that changes nothing, but makes its batch fail unless the condition holds for `key`.
 v1::WriteOperation OnlyIf(absl::string_view key, v1::Condition condition);
 // Set the expiry of an operation of a batch.
 void SetExpiresAt(absl::Time time, google::protobuf::Timestamp* expires_at);
 void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 
-// All calls skip a witness. If every address is one, they fail at once with UNAVAILABLE (NODE_IS_WITNESS).
+// Calls skip the address of a witness. If every address belongs to a witness, they fail immediately with
+// UNAVAILABLE (NODE_IS_WITNESS).
 //
-// In a cluster, increments and conditional writes stay with a node once an attempt may have had an effect
-// there. Another node may not know the request id: it would count again, or fail the condition because of
-// this very write. An UpdateMap that increments a field counts as an increment.
+// In a cluster, once an attempt at an increment or a conditional write may have taken effect on a node, the
+// client retries only on that node. Another node may not know the request id, so it would count the increment
+// again, or fail the condition because of the earlier attempt's own write. An UpdateMap that increments a
+// field is treated as an increment.
 //
-// At a pair, these writes move to the other node, too, and are marked as retries. They take effect once, and
-// return the first result. Without a witness, the outcome may stay unknown until both nodes are in sync.
+// In a pair, the client also retries these writes on the other node, and marks them as retries. They take
+// effect once, and return the first result. Without a witness, the outcome may stay unknown until both nodes
+// are in sync.
 class Client {
  public:
-  // `options.nodes` must not be empty. Connects at the first call.
+  // `options.nodes` must not be empty. Connects on the first call.
   explicit Client(ClientOptions options, ClientEnvironment environment = {});
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
 
   Result<v1::PutResponse> Put(absl::string_view key, v1::Value value, const CallOptions& call = {});
-  // A missing key is not an error: response.found() is false. Joins all pages of a map or set within the
-  // call's timeout; the version is that of the first page. Of other collections, returns the type and size.
+  // A missing key is not an error: response.found() is false. For a map or set, Get reads and combines all
+  // pages within the call's timeout, and returns the version of the first page. For other collections, Get
+  // returns only the type and size.
   Result<v1::GetResponse> Get(absl::string_view key, const CallOptions& call = {});
   // Returns one page of a collection; see GetRequest. Overwrites the request's clock.
   Result<v1::GetResponse> GetPage(v1::GetRequest request, const CallOptions& call = {});
   Result<v1::DeleteResponse> Delete(absl::string_view key, const CallOptions& call = {});
   Result<v1::IncrementResponse> Increment(absl::string_view key, int64_t delta, const CallOptions& call = {});
-  // Change fields of a map or members of a set atomically, and create the key if it has no value.
-  // FAILED_PRECONDITION (WRONG_TYPE) if it has a value of another type.
+  // Atomically change fields of a map or members of a set, and create the key if it has no value. Both fail
+  // with FAILED_PRECONDITION (WRONG_TYPE) if the key has a value of another type.
   Result<v1::UpdateMapResponse> UpdateMap(absl::string_view key, const MapUpdate& update,
                                           const CallOptions& call = {});
   Result<v1::UpdateSetResponse> UpdateSet(absl::string_view key, const SetUpdate& update,
                                           const CallOptions& call = {});
-  // As UpdateMap with one increment, and also returns the new value of the field.
+  // Like UpdateMap with one increment, but also returns the new value of the field.
   Result<v1::IncrementResponse> IncrementField(absl::string_view key, absl::string_view field, int64_t delta,
                                                const CallOptions& call = {});
-  // As Get, but returns only these fields of a map or members of a set, as far as they exist. Without
-  // `fields`, it returns the whole value.
+  // Like Get, but returns only those of the given map fields or set members that exist. If `fields` is empty,
+  // returns the whole value.
   Result<v1::GetResponse> GetFields(absl::string_view key, const std::vector<std::string>& fields,
                                     const CallOptions& call = {});
-  // Change the expiry of a key and keep its value. An expiry that has passed deletes the key. A missing key
-  // is not an error, and is not created: response.found() is false.
+  // Change the expiry of a key and keep its value. An expiry in the past deletes the key. A missing key is
+  // not an error, and is not created: response.found() is false.
   Result<v1::ExpireResponse> Expire(absl::string_view key, int64_t ttl_ms, const CallOptions& call = {});
   Result<v1::ExpireResponse> ExpireAt(absl::string_view key, absl::Time time, const CallOptions& call = {});
   Result<v1::ExpireResponse> Persist(absl::string_view key, const CallOptions& call = {});
-  // As Expire, and also returns the value; of a map or set with several pages only the type and size.
+  // Like Expire, but also returns the value. For a map or set with several pages, returns only the type and
+  // size.
   Result<v1::ExpireResponse> GetAndExpire(absl::string_view key, int64_t ttl_ms,
                                           const CallOptions& call = {});
-  // Atomic. See WriteRequest for the limits.
+  // Applies the operations atomically. See WriteRequest for the limits.
   Result<v1::WriteResponse> Write(std::vector<v1::WriteOperation> operations, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock. ScanIterator returns all pages.
   Result<v1::ScanResponse> Scan(v1::ScanRequest request, const CallOptions& call = {});
-  // A witness answers only a client that has no other address.
+  // Returns the status of a witness only if the client has no other address.
   Result<v1::StatusResponse> Status(const CallOptions& call = {});
 
   // The client's session, or an empty one if the client has none.
@@ -252,7 +259,7 @@ class Client {
   const ClientOptions options_;
   const ClientEnvironment environment_;
   const std::shared_ptr<ClientSession> session_;  // May be null.
-  ClientSession seen_elsewhere_;  // The sessions of all answers, except those of the first node.
+  ClientSession seen_elsewhere_;                  // The sessions of all responses, except the first node's.
   std::vector<std::unique_ptr<NodeStub>> stubs_;  // In the order of the connection's nodes.
   std::atomic<bool> has_witness_{false};
   std::atomic<int64_t> witness_known_until_ms_{0};
@@ -265,11 +272,11 @@ class Client {
 //   while (scan.Next()) Use(scan.entry());
 //   if (!scan.end().ok()) …
 //
-// Not thread-safe. Each page is a consistent view of one node. After a fail-over, the next page comes from
+// Not thread-safe. Each page is a consistent view of one node. After a failover, the next page comes from
 // another node and starts after the last key.
 class ScanIterator {
  public:
-  // `timeout_ms` limits the whole scan, beginning now. Unset: each page has the client's timeout. `client`
+  // `timeout_ms` limits the whole scan, starting now. Unset: each page has the client's timeout. `client`
   // must outlive the iterator.
   ScanIterator(Client* client, v1::ScanRequest request, std::optional<int64_t> timeout_ms = std::nullopt);
 
@@ -279,8 +286,9 @@ class ScanIterator {
   v1::KeyValue& entry() { return *page_.response.mutable_entries(position_); }
   // The number of keys of a scan with count_only, which has no entries. Valid after Next has returned false.
   uint64_t count() const { return count_; }
-  // The session from which a watch reports every change that the scan may have missed. It is that of the
-  // first page; the client's session also covers later changes. Valid after Next has returned.
+  // Start a watch from this session to receive every change that the scan may have missed. This is the
+  // session of the first page; the client's own session also covers later changes, which a watch would skip.
+  // Valid after Next has returned.
   const v1::Session& session() const { return session_; }
   // The result of the last page. Valid after Next has returned false.
   const Result<v1::ScanResponse>& end() const { return page_; }
@@ -300,8 +308,8 @@ class ScanIterator {
 
 const std::string& KeyOf(const v1::WriteOperation& operation);
 bool HasCondition(const v1::WriteOperation& operation);
-// Returns whether the batch has an increment or a condition, or appends to a list, so that in a cluster only
-// the same node may get its retry.
+// Returns whether the batch has an increment or a condition, or appends to a list. In a cluster, such a batch
+// may be retried only on the same node.
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
 
 // Returns the options of the connection to the nodes.

@@ -231,7 +231,7 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
                     response->request_id() == started.spec.request_id;
   if (result.status.ok() && !fits) {
     result.status = MakeError(absl::StatusCode::kInternal, reasons::kBadAnswer,
-                              "the server's answer has no outcome, or belongs to another request");
+                              "the server's response has no outcome, or belongs to another request");
     result.outcome = CallOutcome::kUnknown;
   } else if (result.status.ok()) {
     result.outcome = OutcomeOf(response->outcome());

@@ -1,5 +1,5 @@
-// The client of lamppost-rpc: calls functions by name. However often a call is retried, the function runs at
-// most once. Supports deadlines, and retries over several servers.
+// The client for lamppost-rpc, which calls functions by name. However often a call is retried, the function
+// runs at most once. Supports deadlines, and retries across several servers.
 //
 //   lamppost::client::FunctionClientOptions options;
 //   options.servers = *lamppost::ParseAddresses("10.0.0.1:5000,10.0.0.2:5000");
@@ -8,11 +8,11 @@
 //   if (sum.ok()) Use(sum.result());  // 3
 //   if (sum.outcome == lamppost::client::CallOutcome::kUnknown) …  // Retry with sum.request_id.
 //
-// Every call has a request id, a UUID of version 7 that is generated before the first attempt. If a server
-// rejects its time because a clock is wrong, nothing has run, and the client continues with a random id. The
-// client keeps a Lamport clock over all attempts.
+// Every call has a request id, a version 7 UUID that the client generates before the first attempt. If a
+// server rejects the time in that id because a clock is wrong, nothing has run, and the client continues with
+// a random id. The client maintains a Lamport clock across all attempts.
 //
-// A call that may have run moves only between servers with the same request store; see call_router.h.
+// A call that may have run is retried only on servers with the same request store; see call_router.h.
 //
 // Thread-safe. Calls block and do not throw.
 #ifndef LAMPPOST_CLIENTS_CPP_FUNCTION_CLIENT_H_
@@ -42,8 +42,8 @@
 
 namespace lamppost::client {
 
-// Five seconds for an attempt, with any number of attempts. An attempt that only waited does not use the
-// retry budget.
+// The default retry options for functions: five seconds for each attempt, and any number of attempts. An
+// attempt that times out while it waits for the function does not use up the retry budget.
 inline RetryOptions FunctionRetryOptions() {
   RetryOptions retry;
   retry.attempt_timeout_ms = 5'000;
@@ -53,11 +53,11 @@ inline RetryOptions FunctionRetryOptions() {
 }
 
 struct FunctionClientOptions {
-  // Null: plain text. services/security/tls.h creates them.
+  // TLS credentials, which services/security/tls.h creates. Null: plain text.
   std::shared_ptr<grpc::ChannelCredentials> credentials;
-  // Servers with the same functions; at least one. Each call goes to the next connected and healthy one, and
-  // stays there while that server works on it. A dns:/// address must be the only one and stands for all
-  // servers behind that name.
+  // Servers with the same functions; at least one. Each call goes to the next server that is connected and
+  // healthy, and stays with that server while the server works on the call. A dns:/// address stands for all
+  // servers behind that name, and must be the only address.
   std::vector<Address> servers;
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 30'000;
@@ -76,26 +76,28 @@ struct FunctionEnvironment {
 
 // Options of a single call.
 struct FunctionCallOptions {
-  std::optional<int64_t> timeout_ms;  // Replaces FunctionClientOptions::timeout_ms.
-  // As CallRequest.request_id in the proto. The id of an earlier call returns that call's outcome.
+  std::optional<int64_t> timeout_ms;  // Overrides FunctionClientOptions::timeout_ms.
+  // See CallRequest.request_id in the proto. Passing the id of an earlier call returns that call's outcome.
   // Empty: the client generates a UUID.
   std::string request_id = {};
-  // Called on the calling thread with the request id before it is first sent. The outcome can be looked up
-  // with this id. Called again if a server rejects the time of a generated id and the client continues with
-  // another one. The callback must not use the client.
+  // Called on the calling thread with the request id, before the id is first sent. You can use the id to look
+  // up the outcome later. Called again if a server rejects the time in a generated id and the client
+  // continues with a new id. The callback must not use the client.
   std::function<void(const std::string& request_id)> on_request_id = {};
-  // With several servers: called in the same way before an attempt is sent to another request store, with
-  // the value that FunctionCallResult::retry_servers would then have.
+  // With several servers: called like on_request_id before an attempt is sent to a different request store.
+  // The argument is the value that FunctionCallResult::retry_servers would have after that attempt.
   std::function<void(const std::vector<Address>& servers)> on_retry_servers = {};
 };
 
 // Generates request ids: UUIDs of version 7 (RFC 9562), which begin with their creation time. Thread-safe.
 //
-// Ids ascend bytewise, also within a millisecond and when the wall clock steps back by up to a day. After a
-// greater step they follow the clock, because servers would reject ids from so far ahead.
+// Ids increase in bytewise order, even within one millisecond, and even if the wall clock jumps back by up to
+// a day. After a larger jump, the ids follow the clock, because servers would reject ids so far in the
+// future.
 class UuidV7Minter {
  public:
-  // `wall_ms` returns Unix time, `random` 64 random bits. Empty: the real ones.
+  // `wall_ms` returns Unix time, and `random` returns 64 random bits. If they are empty, the system's clock
+  // and random generator are used.
   explicit UuidV7Minter(std::function<uint64_t()> wall_ms = {}, std::function<uint64_t()> random = {});
 
   rpc::RequestId Mint();
@@ -120,20 +122,20 @@ enum class CallOutcome {
 
 struct FunctionCallResult {
   // The status of the call, not of the function: OK whenever a server has returned an outcome, even an
-  // unknown one. Errors as for Result in client.h, and INTERNAL (BAD_ANSWER).
+  // unknown outcome. The errors are those of Result in client.h, plus INTERNAL (BAD_ANSWER).
   absl::Status status;
   CallOutcome outcome = CallOutcome::kFailed;
-  std::string request_id;  // Also for failed calls. Unchanged if it was invalid.
-  std::string server;      // host:port of the server that answered last, or of all servers that were tried.
+  std::string request_id;  // Also set for failed calls. An invalid id is returned unchanged.
+  std::string server;      // host:port of the server that responded last, or of all servers that were tried.
   int attempts = 0;
   int64_t elapsed_ms = 0;  // Duration of the whole call.
-  // Valid if status.ok(): a result, an error or unknown. An error has the end of a program's output.
+  // Valid if status.ok(): a result, an error or unknown. An error includes the end of the program's output.
   rpc::v1::Outcome answer;
-  clock::v1::Timestamp server_clock;  // From the answer.
+  clock::v1::Timestamp server_clock;  // From the response.
   bool replayed = false;              // An earlier call or attempt has started the run.
   bool ran_before = false;            // With `replayed`: no attempt of this call can have started it.
-  // For kUnknown with an error: the servers that another client may use for a retry, because they have the
-  // request store in which the call may have run. Empty if that store is gone.
+  // If the outcome is kUnknown and the status is an error: the servers on which another client may retry the
+  // call, because they have the request store in which the call may have run. Empty if that store is gone.
   std::vector<Address> retry_servers;
 
   bool ok() const { return outcome == CallOutcome::kResult; }
@@ -157,20 +159,20 @@ class FunctionClient {
  public:
   using ProgressFn = FunctionStub::ProgressFn;
 
-  // Connects at the first call. If CheckServers rejects the servers, every call fails with
-  // the reason.
+  // Connects on the first call. If CheckServers rejects the list of servers, every call fails with that
+  // error.
   explicit FunctionClient(FunctionClientOptions options, FunctionEnvironment environment = {});
   FunctionClient(const FunctionClient&) = delete;
   FunctionClient& operator=(const FunctionClient&) = delete;
 
-  // Runs a function. The params are a JSON object without integers beyond 2^53 (INVALID_ARGUMENT; see
-  // struct_json.h).
+  // Runs a function. The params must be a JSON object without integers beyond 2^53; otherwise the call fails
+  // with INVALID_ARGUMENT (see struct_json.h).
   FunctionCallResult Call(absl::string_view method, const rpc::Json& params,
                           const FunctionCallOptions& call = {});
   FunctionCallResult Call(absl::string_view method, google::protobuf::Struct params,
                           const FunctionCallOptions& call = {});
-  // As Call, but also reports the function's progress, on the calling thread. The timeout of an attempt
-  // limits the time between two messages.
+  // Like Call, but also reports the function's progress, on the calling thread. The attempt timeout limits
+  // the time between two messages.
   FunctionCallResult CallStream(absl::string_view method, const rpc::Json& params, ProgressFn on_progress,
                                 const FunctionCallOptions& call = {});
   FunctionCallResult CallStream(absl::string_view method, google::protobuf::Struct params,
@@ -185,8 +187,8 @@ class FunctionClient {
   InquiryResult<rpc::v1::ListCallsResponse> ListCalls(rpc::v1::ListCallsRequest request,
                                                       const FunctionCallOptions& call = {});
 
-  // Control the faults of one server; create a client for each. AddFault is not retried if it may have
-  // succeeded.
+  // These methods manage the injected faults of one server, so create a client for each server. AddFault is
+  // not retried if it may have succeeded.
   InquiryResult<rpc::v1::AddFaultResponse> AddFault(const rpc::v1::Fault& fault,
                                                     const FunctionCallOptions& call = {});
   InquiryResult<rpc::v1::ClearFaultsResponse> ClearFaults(const FunctionCallOptions& call = {});
@@ -220,7 +222,7 @@ class FunctionClient {
                                   Request request, const FunctionCallOptions& call);
   FunctionCallResult Refused(absl::Status status, const FunctionCallOptions& call) const;
   void RememberUnknownCall(const std::string& request_id, const std::string& store_id);
-  // Returns an empty string if unknown_calls_ lacks the request id.
+  // Returns an empty string if the request id is not in unknown_calls_.
   std::string StoreOfUnknownCall(const std::string& request_id);
 
   const FunctionEnvironment environment_;

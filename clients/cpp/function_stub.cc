@@ -152,7 +152,7 @@ absl::Status CheckServers(const std::vector<Address>& servers) {
   if (servers.empty()) wrong = "no server is given";
   for (const Address& server : servers) {
     if (server.scheme == AddressScheme::kDns && servers.size() > 1) {
-      wrong = "dns:/// covers all servers behind its name; do not list others";
+      wrong = "a dns:/// address stands for all servers behind its name; do not list other servers with it";
     }
   }
   if (wrong.empty()) return absl::OkStatus();

@@ -89,8 +89,8 @@ Cause FindCause(absl::string_view error) {
       {"Network is unreachable", "network is unreachable", Kind::kRefusal},
       {"DNS resolution failed", "its name cannot be resolved", Kind::kRefusal},
       {"errors resolving", "its name cannot be resolved", Kind::kRefusal},
-      {"certificate verify failed",
-       "its certificate has expired or is not signed by an authority of --tls-ca", Kind::kRefusal},
+      {"certificate verify failed", "its certificate has expired or is not signed by a CA in --tls-ca",
+       Kind::kRefusal},
       {"wrong version number", "it does not use TLS", Kind::kRefusal},
       {"Hostname Verification Check failed", "its certificate is for another host", Kind::kRefusal},
       // The words are those of services/security/tls.cc.
@@ -192,7 +192,7 @@ absl::Status StatusOfRpc(const grpc::Status& rpc_status) {
   }
   if (!is_from_proxy) return status;
   return AsProxyFailure(
-      absl::UnavailableError(absl::StrCat("the call was broken off, probably by a proxy: ", message)));
+      absl::UnavailableError(absl::StrCat("the call was aborted, probably by a proxy: ", message)));
 }
 
 std::vector<std::unique_ptr<StreamLink>> MakeStreamLinks(

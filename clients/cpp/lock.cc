@@ -59,7 +59,7 @@ absl::Status AcquisitionCancelled() {
 
 absl::Status NotExact(absl::string_view why) {
   return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kLockNotExact,
-                   absl::StrCat("the lock could get two holders, because ", why));
+                   absl::StrCat("the lock could have two holders, because ", why));
 }
 
 }  // namespace
@@ -125,9 +125,10 @@ class Lock::Waiter {
     if (lock_->state_ == State::kCancelled) {
       decision_ = AcquisitionCancelled();
     } else if (version_ && !holder_) {
-      decision_ = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotALock,
-                            absl::StrCat("the key '", lock_->name_,
-                                         "' has an expiry or a value that is no lock; choose another name"));
+      decision_ =
+          MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotALock,
+                    absl::StrCat("the key '", lock_->name_,
+                                 "' has an expiry or a value that is not a lock; choose another name"));
     } else if (may_give_up_ && now_ms >= lock_->give_up_ms_) {
       decision_ = MakeError(absl::StatusCode::kAborted, reasons::kLockNotAcquired,
                             absl::StrCat("the lock '", lock_->name_, version_ ? "' is" : "' was", " held",
@@ -250,7 +251,7 @@ absl::Status Lock::Freshen() {
     status = Renew(kLockCallTimeoutMs);
     if (status.ok() && NowMs() - written_ms_ >= options_.ttl_ms / 2) {
       status = MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout,
-                         "the nodes answer too slowly to renew the lock in time; choose a longer TTL");
+                         "the nodes respond too slowly to renew the lock in time; choose a longer TTL");
     }
   } while (PauseToRetry(status));
   return status;

@@ -1,12 +1,13 @@
-// A lock at a pair. It renews itself, has a fencing token, and guards writes.
+// A distributed lock on a pair. It renews itself automatically, provides a fencing token, and can guard
+// writes.
 //
 //   Lock lock(&client, "nightly-report");
 //   if (absl::Status status = lock.Acquire(); !status.ok()) return status;
 //   while (lock.held() && HasWork()) client.Write({lock.Guard(), NextOperation()});
 //   return lock.Release();
 //
-// The lock is one key without an expiry, so no wall clock matters. `lamppost lock` and the Python client
-// follow the same rules:
+// The lock is one key without an expiry, so it does not depend on any wall clock. `lamppost lock` and the
+// Python client follow the same protocol:
 //
 // | step                          | call                                                                     |
 // | acquire                       | Put if absent. The counter of its version is the token.                  |
@@ -15,8 +16,8 @@
 // | take over                     | If a version has lasted for its holder's TTL, Put if the key has it.     |
 // | release                       | Delete if the key has this value.                                        |
 //
-// A holder counts the TTL from before it sent its latest successful write, and a waiter from when it first
-// received that version. docs/pair/recipes.md has the limits.
+// The holder measures the TTL from just before it sent its latest successful write. A waiter measures the TTL
+// from when it first received the version of that write. See docs/pair/recipes.md for the limitations.
 #ifndef LAMPPOST_CLIENTS_CPP_LOCK_H_
 #define LAMPPOST_CLIENTS_CPP_LOCK_H_
 
@@ -36,26 +37,27 @@ namespace lamppost::client {
 inline constexpr int64_t kLockTtlMsMin = 1000;
 inline constexpr int64_t kLockTtlMsMax = int64_t{10} * 365 * 24 * 3600 * 1000;
 
-// Whether to accept a pair that can give a lock to two holders: it has two nodes and no witness, or it may
-// evict any key.
+// Whether to accept a pair that cannot guarantee mutual exclusion, because it has two nodes and no witness,
+// or because it may evict any key. Such a pair can give the lock to two holders.
 enum class InexactLock { kRefuse, kAllow };
 
 struct LockOptions {
-  // How long a dead holder keeps the lock. The default outlasts a fail-over.
+  // How long a dead holder keeps the lock. The default is longer than a failover takes.
   int64_t ttl_ms = 30'000;
-  // Limits the wait for another holder; unset: no limit. A waiter gives up only after it has seen the key
-  // change or has tried to take over, because short waits would otherwise never replace a dead holder. So
-  // even 0 can take a fifth of the holder's TTL, or the whole TTL if the holder is dead.
+  // How long to wait while someone else holds the lock; unset: no limit. A waiter stops waiting only after it
+  // has seen the key change or has tried to take over, because short waits would otherwise never replace a
+  // dead holder. So even with 0, Acquire can take a fifth of the holder's TTL, or the whole TTL if the holder
+  // is dead.
   std::optional<int64_t> wait_ms = {};
   InexactLock inexact = InexactLock::kRefuse;
-  // For people who read the key. It follows the host and the process id there.
+  // A description for people who read the key. It is stored after the host name and the process id.
   std::string description = {};
 };
 
 // One acquisition of a lock. To acquire the lock again, create a new object.
 //
-// The lock is lost once a renewal finds another value, or after four fifths of the TTL without a renewal. It
-// then stays lost. Nothing interrupts the holder's code, so check held(), and stop by stop_deadline_ms(). A
+// The lock is lost once a renewal finds a different value, or after four fifths of the TTL without a renewal.
+// A lost lock stays lost. Nothing interrupts your code, so check held(), and stop by stop_deadline_ms(). A
 // paused process can do neither, so use Guard for writes to the store, and token() for other systems.
 //
 // Call Acquire and Release on one thread. The other methods are thread-safe, but only Cancel may run during
@@ -71,31 +73,37 @@ class Lock {
 
   // Blocks until this object holds the lock, and starts a thread that renews it. Call it once.
   //
-  // Errors: ABORTED (LOCK_NOT_ACQUIRED) after wait_ms; FAILED_PRECONDITION (LOCK_NOT_EXACT: the nodes are a
-  // cluster, or see InexactLock; NOT_A_LOCK: the key has another kind of value); INVALID_ARGUMENT
-  // (TTL_INVALID); CANCELLED (INTERRUPTED) after Cancel; and those of the client's calls. Once a node has
-  // answered, unavailable nodes are an error only after wait_ms.
+  // Errors:
+  // - ABORTED (LOCK_NOT_ACQUIRED) after wait_ms.
+  // - FAILED_PRECONDITION (LOCK_NOT_EXACT) if the nodes are a cluster, or as described at InexactLock.
+  // - FAILED_PRECONDITION (NOT_A_LOCK) if the key has another kind of value.
+  // - INVALID_ARGUMENT (TTL_INVALID).
+  // - CANCELLED (INTERRUPTED) after Cancel.
+  // - Any error of the client's calls. Once a node has responded, an outage is an error only after wait_ms.
   absl::Status Acquire();
-  // Makes a present or future Acquire fail as soon as its call has ended. Does not affect a held lock.
+  // Makes a running or future Acquire fail as soon as its current call to the store has returned. Does not
+  // affect a held lock.
   void Cancel();
-  // Ends the renewals and deletes the key, unless it has another value. Stop the protected work first.
-  // Returns ABORTED (LOCK_LOST) if the lock was lost. After any other error, a waiter takes over after the
-  // TTL. Further calls do nothing and return OK.
+  // Stops the renewals and deletes the key, unless the key has a different value. Stop the protected work
+  // first. Returns ABORTED (LOCK_LOST) if the lock was lost. After any other error, a waiter takes over after
+  // the TTL. Further calls do nothing and return OK.
   absl::Status Release();
 
   bool held();
-  // Blocks until the lock is lost or released, or the time has passed. Returns !held().
+  // Blocks until the lock is lost or released, or the timeout expires. Returns !held().
   bool AwaitEnd(int64_t timeout_ms);
-  // When the protected work must have ended unless a renewal succeeds, by Client::time(). It leaves room for
-  // a waiter whose clock is faster by a tenth.
+  // The time, by Client::time(), by which the protected work must have stopped unless a renewal succeeds. The
+  // deadline allows for a waiter whose clock runs 10% faster.
   int64_t stop_deadline_ms();
 
-  // These three are valid after Acquire has succeeded.
-  // Rises with each acquisition, so another system can refuse the requests of an earlier holder.
+  // The next three methods are valid after Acquire has succeeded.
+  //
+  // The fencing token. It increases with each acquisition, so another system can reject requests from an
+  // earlier holder.
   uint64_t token() const { return token_; }
   // The value of the key, which is unique to this acquisition.
   const std::string& value() const { return value_; }
-  // Returns an operation that lets its Write fail with CONDITION_FAILED once the lock has been released or
+  // Returns an operation that makes its Write fail with CONDITION_FAILED once the lock has been released or
   // taken over.
   v1::WriteOperation Guard() const { return OnlyIf(name_, IfValue(TextValue(value_))); }
 
@@ -107,7 +115,7 @@ class Lock {
   absl::Status CheckExactness();
   // Makes one try with a new value. Removes that value again if it fails.
   absl::Status Take(const v1::Condition& condition);
-  // Renews a lock whose answer has come late, so that the holder starts with nearly the whole TTL.
+  // Renews a lock whose response arrived late, so that the holder starts with nearly the whole TTL.
   absl::Status Freshen();
   // Returns whether Acquire should repeat a call after this error, and pauses before it does.
   bool PauseToRetry(const absl::Status& status);

@@ -9,10 +9,10 @@ namespace lamppost::client {
 
 // The outcome of a call for its caller.
 enum class Outcome {
-  kDone,     // A server has answered: the call has taken effect.
+  kDone,     // A server has responded: the call has taken effect.
   kFailed,   // The call has not taken effect and will not.
   kUnknown,  // The write may have taken effect, or may still do so. Retry with its request id to find out.
-  kPending,  // The write is done at one node, but not known to be at the requested number of members.
+  kPending,  // The write is stored on one node, but may not be on the requested number of members yet.
 };
 
 // "done", "failed", "unknown" or "pending".
@@ -74,7 +74,7 @@ absl::Status WitnessRefusal(absl::string_view node);
 absl::Status AsRefusal(absl::Status status);
 bool IsRefusal(const absl::Status& status);
 
-// Marks an error as a call that a proxy has broken off. The proxy may forward a retry to another node.
+// Marks an error as a call that a proxy has aborted. The proxy may forward a retry to another node.
 absl::Status AsProxyFailure(absl::Status status);
 bool IsProxyFailure(const absl::Status& status);
 

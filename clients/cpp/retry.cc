@@ -48,8 +48,7 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     const int64_t start_us = time.NowUs();
     const int64_t attempt_timeout_ms = policy.AttemptTimeoutMs(start_us / 1000);
     if (attempt_timeout_ms <= 0) {
-      return Finish(spec, std::move(call), worst, id_node, "the timeout has passed",
-                    time.NowMs() - started_ms);
+      return Finish(spec, std::move(call), worst, id_node, "the timeout expired", time.NowMs() - started_ms);
     }
     const uint64_t clock = clock_.Tick();
     const bool would_stay = spec.failover == Failover::kWithoutEffect && worst == Effect::kNone;
@@ -184,7 +183,7 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, size
                     names_node ? RequestIdAt(spec.request_id, options_.nodes[id_node]) : spec.request_id);
   }
   if (needs_request_id && spec.failover != Failover::kAlways && shape_ != Shape::kPair)
-    absl::StrAppend(&message, "; in a cluster, retry it only at the node that may have applied it",
+    absl::StrAppend(&message, "; in a cluster, retry it only on the node that may have applied it",
                     spec.failover == Failover::kNever ? "" : ", " + end.node);
   end.status = WithMessage(end.status, message);
   return end;

@@ -1,5 +1,5 @@
-// The retry loop: makes attempts at one node after another until one succeeds, a retry is pointless, or the
-// time is up. Callers define the attempts; this module only knows the nodes' names and order.
+// The retry loop: tries one node after another until an attempt succeeds, a retry is pointless, or the time
+// is up. Callers define the attempts; this module only knows the nodes' names and order.
 //
 // gRPC's own retries depend only on the status code. If a write has no request id, they could apply it twice.
 #ifndef LAMPPOST_CLIENTS_CPP_RETRY_H_
@@ -29,10 +29,10 @@ struct AttemptEnd {
   absl::Status status;
   Reach reach = Reach::kSent;
   std::optional<uint64_t> server_clock = {};  // From the response, or from the trailers of an error.
-  std::string server = {};  // The answering server, if a node's name stands for several servers.
+  std::string server = {};  // The server that responded, if a node's name stands for several servers.
 };
 
-// An attempt as reported to an observer at its end.
+// A finished attempt, as reported to an observer.
 struct AttemptReport {
   absl::string_view method;  // "Put", "Get", …
   int number = 0;            // From 1.
@@ -60,7 +60,7 @@ using ProbeFn = std::function<absl::Status(size_t node, Probe probe, int64_t tim
 
 enum class Shape { kUnknown, kCluster, kPair, kWitness };
 
-// Asks a node for its shape. Returns kUnknown after an error. Must be thread-safe.
+// Asks a node for its mode (cluster, pair or witness). Returns kUnknown after an error. Must be thread-safe.
 using ShapeFn = std::function<Shape(size_t node, int64_t timeout_ms)>;
 
 struct ConnectionOptions {
@@ -95,7 +95,7 @@ struct CallEnd {
   std::string node;  // The node that was used last.
 };
 
-// Makes calls to a list of nodes, with retries and fail-over. Thread-safe.
+// Makes calls to a list of nodes, with retries and failover. Thread-safe.
 //
 // Calls begin at the current node. While that is not the first one, one call every kProbeIntervalMs first
 // probes the nodes before it, and the first node that has caught up becomes the current one.
@@ -103,8 +103,8 @@ struct CallEnd {
 // A write with Failover::kWithoutEffect could not leave a node that hangs. So if there is another node, it
 // first probes a node that has not answered for kQuietMs.
 //
-// When a write first has to stay with a failing node, the connection asks the next node for its shape. At a
-// pair, all writes then move freely.
+// The first time that a write has to stay with a failing node, the connection asks the next node for its
+// mode. If the nodes are a pair, all writes may then be retried on either node.
 class Connection {
  public:
   // Makes an attempt at options.nodes[node]. `clock` must be sent with the request.

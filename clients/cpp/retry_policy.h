@@ -1,4 +1,4 @@
-// Decides whether, when and at which node to retry a call or a stream. Makes no attempts, and does not sleep.
+// Decides whether, when and on which node to retry a call or a stream. Makes no attempts, and does not sleep.
 #ifndef LAMPPOST_CLIENTS_CPP_RETRY_POLICY_H_
 #define LAMPPOST_CLIENTS_CPP_RETRY_POLICY_H_
 
@@ -16,9 +16,10 @@
 
 namespace lamppost::client {
 
-// Whether a retry may go to another node. That node may not know the request id yet, and apply the write
-// again. This is harmless for a Put, but an increment would count twice, and a condition would fail. At a
-// pair, the node that runs a retry knows the id, so every write may move.
+// Whether a retry may go to another node. In a cluster, the other node may not know the request id yet, and
+// may apply the write again. This is harmless for a Put, but an increment would count twice, and a condition
+// would fail. In a pair, the node that runs a retry knows the id, so every write may be retried on either
+// node.
 enum class Failover {
   kAlways,
   kWithoutEffect,  // Only while no attempt can have had an effect.
@@ -41,13 +42,15 @@ struct RetryOptions {
   int64_t backoff_initial_ms = 50;
   int64_t backoff_max_ms = 2000;
   double backoff_factor = 2;
-  // The size of the budget that all calls of a client share; see RetryBudget. kNoRetryBudget: unlimited.
+  // The size of the retry budget, which all calls of a client share; see RetryBudget. kNoRetryBudget:
+  // unlimited.
   double budget_tokens_max = 20;
   double budget_tokens_per_success = 0.1;
-  // kWait: the attempt costs no token, and the next one follows within backoff_initial_ms.
+  // With kWait, an attempt that times out costs no token, and the next attempt follows within
+  // backoff_initial_ms.
   SlowAttempt slow_attempt = SlowAttempt::kFailure;
   // How long to retry if this client has never reached a server and all connections are refused, which
-  // indicates a wrong address. Unset: as long as after other failures.
+  // indicates a wrong address. Unset: retry as long as after any other failure.
   std::optional<int64_t> refusal_timeout_ms;
 };
 
@@ -97,7 +100,7 @@ struct RetryDecision {
 // Returns the decision for a write that must stay with its node: a retry only if no proxy can divert it.
 RetryDecision UnlessDiverted(RetryDecision decision, const absl::Status& status);
 
-// Decides whether, when and at which node to repeat a failed attempt of one call. The caller sleeps. Not
+// Decides whether, when and on which node to repeat a failed attempt of one call. The caller sleeps. Not
 // thread-safe.
 //
 // Times are milliseconds of one monotonic clock (TimeSource).
@@ -112,7 +115,7 @@ class RetryPolicy {
   // is none.
   int64_t AttemptTimeoutMs(int64_t now_ms) const;
 
-  // The nodes are a pair. From now on, a retry leaves a failing node at once, and waits for a fail-over with
+  // The nodes are a pair. From now on, a retry leaves a failing node at once, and waits for a failover with
   // short delays that cost no tokens.
   void NotePair();
 
@@ -129,7 +132,7 @@ class RetryPolicy {
   bool ShouldLeaveNode(const absl::Status& status, Reach reach);
   bool MayRepeat(const absl::Status& status, Reach reach) const;
   bool HasOnlyWaited(const absl::Status& status, Reach reach) const;
-  // Returns the delay that the server has requested, plus exponential back-off with full jitter.
+  // Returns the delay that the server has requested, plus exponential backoff with full jitter.
   int64_t NextDelayMs(const absl::Status& status);
   // Returns the time limit of a call whose attempts were all refused; kNoDeadline after any other failure.
   int64_t RefusalEndMs(const absl::Status& status, int64_t now_ms);
@@ -153,8 +156,8 @@ class RetryPolicy {
   std::optional<int64_t> refusal_end_ms_;  // Unset before the first failure.
 };
 
-// Decides when and where to reopen a broken stream. A series of failures ends with the next answer. Each
-// series has its own limit and back-off (RetryPolicy). The caller sleeps.
+// Decides when and where to reopen a broken stream. A series of failures ends with the next response. Each
+// series has its own limit and backoff (RetryPolicy). The caller sleeps.
 //
 // Call Begin first. Not thread-safe. Times are those of the TimeSource.
 class StreamRetry {
@@ -169,8 +172,8 @@ class StreamRetry {
 
   // Starts a new series without failures, which may last until this time. kNoDeadline: without a limit.
   void Begin(int64_t until_ms);
-  // As Begin, after an answer. From now on, a node that refuses connections counts as restarting, and so does
-  // a node in whose place a proxy or another server rejects the stream.
+  // Like Begin, but after a response. From now on, a node is assumed to be restarting if it refuses
+  // connections, or if a proxy or another server rejects the stream in its place.
   void OnAnswer(int64_t until_ms);
   // The time for the next connection attempt; 0 if there is none left.
   int64_t ConnectTimeoutMs(int64_t now_ms) const { return policy_->AttemptTimeoutMs(now_ms); }

@@ -44,7 +44,7 @@ struct ServerStubs {
 
   // Also lets an idle channel connect.
   bool IsReady() const { return channel->GetState(/*try_to_connect=*/true) == GRPC_CHANNEL_READY; }
-  // Is no event of any Lamport clock.
+  // This call does not advance any Lamport clock.
   absl::Status ListFunctions(std::chrono::system_clock::time_point deadline,
                              rpc::v1::ListFunctionsResponse* response) const;
 
@@ -87,12 +87,12 @@ class ServerPool {
   void OnEnd(const ServerStubs& server, const absl::Status& status);
 
  private:
-  // Returns the current servers. Opens new channels if a name has got other addresses.
+  // Returns the current servers. Opens new channels if the addresses of a name have changed.
   std::vector<Server> Update(std::chrono::milliseconds look_up_max);
   // Replaces the channels of all servers.
   void Reopen();
   Server Open(const Address& address, size_t position) const;
-  // Replaces the failure to connect to a server if that is no function server at all.
+  // Replaces the failure to connect to a server if it is not a function server at all.
   absl::Status Diagnose(absl::Status failure, const Address& address, size_t position,
                         Deadline deadline) const;
   Server NextReady(const std::vector<Server>& servers);

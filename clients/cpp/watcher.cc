@@ -24,13 +24,13 @@ constexpr int64_t kOutsiderMs = 30'000;
 constexpr int64_t kSilenceFactorMax = 16;
 
 absl::Status TimeIsUp() {
-  return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "the watch's timeout has passed");
+  return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "the watch's timeout expired");
 }
 
 absl::Status NoAnswer(const absl::Status& last) {
   const std::string why = last.ok() ? "" : std::string(": " + std::string(last.message()));
   return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kNoAnswer,
-                   "no node has answered within the watch's timeout" + why);
+                   "no node responded within the watch's timeout" + why);
 }
 
 bool IsTemporary(const absl::Status& status) {

@@ -1,4 +1,4 @@
-// A watch that survives failures: it continues at the next node from the session of the last message.
+// A watch that survives failures: it resumes on the next node, from the session of the last message.
 //
 //   Watcher watcher(&client, options);
 //   while (watcher.Next()) for (const auto& event : watcher.message().events()) …
@@ -7,9 +7,9 @@
 // No event is missed, and no version is delivered twice, regardless of the node. To resume later, store
 // message().session() and pass it as WatchOptions::session. To follow a scan, pass ScanIterator::session().
 //
-// At a pair, a copy of the keys is a state that they have had only after a message with consistent(), which
-// may have no events. So collect the events, and apply them with that message. Keep them if the watcher
-// reconnects meanwhile, because it does not repeat them.
+// With a pair, your copy of the keys is a state that the store has actually had only after a message with
+// consistent(), which may have no events. So buffer the events, and apply them when that message arrives.
+// Keep the buffered events if the watcher reconnects in the meantime, because it does not repeat them.
 //
 // Each watcher has a connection of its own, so watches never delay the client's calls.
 //
@@ -50,11 +50,13 @@ struct WatchOptions {
   WatchSubject subject = WatchSubject::kKeys;
   std::optional<kv::v1::Session> session;  // See WatchRequest.
   WatchContent content = WatchContent::kKeysAndValues;
-  // How often the node sends a message without events. A node counts as hanging if it stays silent for this
-  // time plus the client's attempt timeout. With each message, the watch also checks the address of the node.
+  // How often the node sends a message without events. The watcher treats a node as hung if the node stays
+  // silent for this time plus the client's attempt timeout. With each message, the watcher also checks the
+  // node's address.
   int64_t progress_interval_ms = 2'000;
   std::optional<int64_t> timeout_ms;  // For the whole watch. Unset: unlimited.
-  // Time limit until the first answer of any node. After that answer, the watch reconnects for ever.
+  // How long to wait for the first response from any node. After that response, the watch keeps reconnecting
+  // indefinitely.
   int64_t first_answer_ms = 10'000;
   // Called once per interruption with the latest error, if no node has served the watch for stalled_ms. The
   // watch keeps trying. May be empty.
@@ -64,8 +66,8 @@ struct WatchOptions {
 
 class Watcher {
  public:
-  // Uses the nodes, clock and options of `client`, which must outlive the watcher. Connects at the first
-  // Next.
+  // Uses the nodes, clock and options of `client`, which must outlive the watcher. Connects on the first call
+  // to Next.
   Watcher(Client* client, WatchOptions options);
   Watcher(const Watcher&) = delete;
   Watcher& operator=(const Watcher&) = delete;
@@ -98,7 +100,7 @@ class Watcher {
   // Opens a stream. Returns OK if it succeeds.
   AttemptEnd Open();
   AttemptEnd Close();
-  // Decides whether to reconnect after this error. If so, waits for the back-off and returns true.
+  // Decides whether to reconnect after this error. If so, waits for the backoff and returns true.
   bool PrepareRetry(const AttemptEnd& end);
   int64_t DeadlineMs() const;
   // Whether the error may come from another cluster's node at an old address of the node's name.
@@ -145,8 +147,8 @@ class TraceReceiver {
   virtual void OnBroken(size_t node, const absl::Status& status) = 0;
 };
 
-// Follows the events of several nodes (AdminService.Trace), with one stream for each node that is reopened
-// whenever it breaks, the node hangs, or its name gets another address.
+// Follows the events of several nodes (AdminService.Trace), with one stream for each node. A stream is
+// reopened whenever it breaks, its node hangs, or the node's name resolves to a different address.
 //
 // Call Start and Stop on one thread. They do not throw.
 class TraceFeed {

@@ -80,7 +80,7 @@ class Builder {
   }
   std::string Name(size_t point) const {
     const Event& event = points_[point].event;
-    return absl::StrCat(NameOf(event.kind), " ", event.counter, " at ", event.node);
+    return absl::StrCat(NameOf(event.kind), " ", event.counter, " on ", event.node);
   }
 
   std::vector<Point> points_;
@@ -376,7 +376,7 @@ std::string PhraseOf(const Event& event) {
     case Event::Kind::kWrite:
       return absl::StrCat(event.what.empty() ? "write" : Printable(event.what), ": ", WriteOf(event));
     case Event::Kind::kDrop:
-      return "lost on its way";
+      return "lost in transit";
     case Event::Kind::kDelay:
       return DelayOf(event.delay_ms);
     case Event::Kind::kDuplicate:
@@ -548,6 +548,10 @@ std::string LabelOf(const Point& point) {
   return absl::StrCat(label, ": ", absl::StrReplaceAll(RuleOf(event), {{" ", "\u00a0"}}));  // Does not break.
 }
 
+std::string TimeText(int64_t unix_us) {
+  return TimeOf(unix_us).substr(0, sizeof("14:03:59.250") - 1);
+}
+
 std::string RuleOf(const Event& event) {
   const std::optional<uint64_t> previous = event.previous_counter;
   if (IsReceipt(event)) {
@@ -575,7 +579,6 @@ std::string LineTable::HeaderFor(uint64_t counter) {
 }
 
 std::string LineTable::LineOf(const Event& event) {
-  constexpr size_t kMsDigitsEnd = 12;
   std::string words = PhraseOf(event);
   if (event.kind == Event::Kind::kWrite && NamesWritten(event)) words = "writes " + WriteOf(event);
   if (IsMark(event.kind) && IsOfMessage(event.kind))
@@ -583,8 +586,8 @@ std::string LineTable::LineOf(const Event& event) {
   const bool has_counter = !IsOfProcess(event.kind) || event.previous_counter ||
                            (event.kind == Event::Kind::kGap && event.counter != 0);
   const std::string header = HeaderFor(event.counter);
-  return header + Columns(event.unix_us == 0 ? "" : TimeOf(event.unix_us).substr(0, kMsDigitsEnd),
-                          Printable(event.node), has_counter ? CounterText(event.counter) : "", RuleOf(event),
+  return header + Columns(event.unix_us == 0 ? "" : TimeText(event.unix_us), Printable(event.node),
+                          has_counter ? CounterText(event.counter) : "", RuleOf(event),
                           RoleOf(event) + words);
 }
 
@@ -650,7 +653,7 @@ std::vector<std::pair<std::string, std::string>> FactsOf(const Point& point) {
   add("keys", Printable(absl::StrJoin(event.keys, ", ")));
   if (event.entries > 0) add("versions", absl::StrCat(event.entries));
   for (const Event& mark : point.marks) add(NameOf(mark.kind), PhraseOf(mark));
-  add("events known", Printable(absl::StrJoin(event.vector, ", ", absl::PairFormatter(": "))));
+  add("vector clock", Printable(absl::StrJoin(event.vector, ", ", absl::PairFormatter(": "))));
   return facts;
 }
 

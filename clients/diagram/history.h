@@ -110,6 +110,9 @@ std::string LabelOf(const Point& point);
 // Describes the first conflicts that the event has revealed, and counts the others.
 std::vector<std::string> ConflictsOf(const Point& point);
 
+// Returns the time of day in UTC with milliseconds, such as "14:03:59.250".
+std::string TimeText(int64_t unix_us);
+
 // How the event's counter follows from earlier ones: "4 + 1", "max(2, 4) + 1", or "max(2, 4)" if the clock
 // has risen without an event. Empty for a mark, and if the trace does not tell.
 std::string RuleOf(const Event& event);

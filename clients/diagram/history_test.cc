@@ -91,7 +91,7 @@ TEST(FactsOfTest, IncludesTheTimeAndTheVector) {
   write.vector = {{"A", 1}, {"B/2", 7}};
   const auto facts = FactsOf(PointOf(write));
   EXPECT_THAT(facts, Contains(Pair("time", "14:00:00.000123 UTC")));
-  EXPECT_THAT(facts, Contains(Pair("events known", "A: 1, B/2: 7")));
+  EXPECT_THAT(facts, Contains(Pair("vector clock", "A: 1, B/2: 7")));
   write.unix_us = -1;
   EXPECT_THAT(FactsOf(PointOf(write)), Contains(Pair("time", "23:59:59.999999 UTC")));
 }
@@ -196,9 +196,9 @@ TEST(HistoryViolationsTest, ReportsCountersThatDoNotIncrease) {
   const History history = testing::Built(
       {Write("A", 7, "x", "1"), send, Receive(send, 7), Receive(outside, 39), Write("B", 50, "x", "1")});
   EXPECT_THAT(history.violations,
-              ElementsAre("send 7 at A follows write 7 at A, but its counter is not higher",
-                          "receive 7 at B has no higher counter than its message, which A sent at 7",
-                          "receive 39 at B has no higher counter than its message, which D sent at 40"));
+              ElementsAre("send 7 on A follows write 7 on A, but its counter is not higher",
+                          "receive 7 on B has no higher counter than its message, which A sent at 7",
+                          "receive 39 on B has no higher counter than its message, which D sent at 40"));
   EXPECT_THAT(history.points, SizeIs(5));
 }
 

@@ -179,6 +179,11 @@ bool IsOfPair(const History& history) {
                      [](const Point& point) { return point.event.is_primary.has_value(); });
 }
 
+bool ShowsTimes(const History& history) {
+  return IsOfPair(history) && std::any_of(history.points.begin(), history.points.end(),
+                                          [](const Point& point) { return point.event.unix_us != 0; });
+}
+
 void SortByTime(const History& history, std::vector<size_t>* points) {
   SortBy(CausalTimesUs(history), *points);
 }
@@ -237,7 +242,8 @@ constexpr double kBold = 1.1;  // How much wider bold text is.
 void PlaceColumns(const History& history, const View& view, double width, Layout& layout) {
   uint64_t highest = 100;
   for (const size_t point : view.points) highest = std::max(highest, history.points[point].event.counter);
-  layout.counters_right = Metrics::kMargin + WidthEm(CounterText(highest)) * Metrics::kFont * kBold;
+  const double column_em = ShowsTimes(history) ? WidthEm(TimeText(0)) : WidthEm(CounterText(highest)) * kBold;
+  layout.counters_right = Metrics::kMargin + column_em * Metrics::kFont;
   const double lanes = std::max<double>(1, history.lanes.size());
   const double share = (width - kLabelsWidthMin) * kLanesShare / lanes;
   const double rest = width - layout.counters_right - 2 * kBorderMax - kLabelsWidth - Metrics::kMargin;

@@ -1,5 +1,5 @@
-// Computes the positions in a drawing. Each event has a row of its own: its counter on the left, its symbol
-// in its node's lane, and its label on the right. So no label can cover anything.
+// Computes the positions in a drawing. Each event has a row of its own: its counter or time on the left, its
+// symbol in its node's lane, and its label on the right. So no label can cover anything.
 //
 // Lengths are SVG user units (pixels without zoom); x grows to the right
 // and y downwards. Pure.
@@ -48,7 +48,7 @@ struct DrawOptions {
   double width = 820;  // Exceeded only if there are too many lanes for it.
 };
 
-// The visible part of a history. Except for notes, it has the order of the history; at a pair, that of
+// The visible part of a history. Except for notes, it has the order of the history; for a pair, that of
 // SortByTime.
 struct View {
   std::vector<size_t> points;     // Indices into History::points, one for each row.
@@ -61,9 +61,13 @@ struct View {
 
 bool IsOfPair(const History& history);
 
+// Whether the left column shows wall-clock times instead of counters. It does for a pair, because the
+// counters stand still during the timeouts of a failover.
+bool ShowsTimes(const History& history);
+
 // Sorts indices into History::points by the wall clocks, but never puts an event before one of its causes.
 //
-// Timeouts drive a fail-over, and move no counter. So by the counters, a primary could seem to step down
+// Timeouts drive a failover, but advance no counter. So by the counters, a primary could seem to step down
 // before its replica has taken over, although it did so seconds later.
 void SortByTime(const History& history, std::vector<size_t>* points);
 

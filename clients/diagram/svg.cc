@@ -13,7 +13,6 @@
 #include "clients/diagram/svg_parts.h"
 #include "clients/diagram/viewer_assets.h"
 #include "nlohmann/json.hpp"
-#include "services/clock/clock.h"
 
 namespace lamppost::diagram {
 namespace {
@@ -43,7 +42,6 @@ class Drawing {
   std::string Lanes();
   std::string Bands(size_t lane);
   const char* Axis() const;
-  bool HasHybridCounter() const;
   std::string LaneHeads(double top) const;
   std::string Stripes() const;
   std::string EventAt(const PlacedEvent& event);
@@ -62,7 +60,7 @@ class Drawing {
   const History& history_;
   const DrawOptions& options_;
   const View view_;
-  const bool is_pair_ = IsOfPair(history_);
+  const bool shows_times_ = ShowsTimes(history_);
   Layout layout_;
   std::set<Sign> used_;
 };
@@ -92,14 +90,7 @@ std::string Drawing::Head() const {
 }
 
 const char* Drawing::Axis() const {
-  if (!is_pair_) return "↓ Lamport counter, not time";
-  return HasHybridCounter() ? "↓ Time. Bold: hybrid clock, a Lamport counter raised to UTC"
-                            : "↓ Time, with Lamport counters";
-}
-
-bool Drawing::HasHybridCounter() const {
-  return std::any_of(history_.points.begin(), history_.points.end(),
-                     [](const Point& point) { return IsHybridCounter(point.event.counter); });
+  return shows_times_ ? "↓ Wall-clock time (UTC)" : "↓ Lamport counter, not time";
 }
 
 // Marks the rows in which the node is the primary. Events above the first row tell how it begins.
@@ -189,14 +180,10 @@ std::string Drawing::TextOf(const PlacedEvent& placed) const {
   const Event& event = history_.points[placed.point].event;
   double y = placed.spot.y + 4.5;
   std::string text;
-  if (!IsOfProcess(event.kind))
+  if (shows_times_ && event.unix_us != 0)
+    text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "label time", TimeText(event.unix_us));
+  if (!shows_times_ && !IsOfProcess(event.kind))
     text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "counter", CounterText(event.counter));
-  // The counters stand still during a timeout, so the notes of a pair show how long it takes.
-  if (is_pair_ && IsOfProcess(event.kind) && IsHybridCounter(event.unix_us)) {
-    const std::string time = "at " + CounterText(event.unix_us).substr(0, sizeof("12:00:00.0") - 1);
-    if (WidthEm(time) * kNoteFont < layout_.counters_right)
-      text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "note", time);
-  }
   const auto add = [&](const std::vector<std::string>& lines, absl::string_view style) {
     for (const std::string& line : lines) {
       text += TextAt({layout_.labels_left, y}, Anchor::kStart, style, line);
@@ -220,13 +207,10 @@ std::string Drawing::EventAt(const PlacedEvent& event) {
 
 std::vector<std::string> Drawing::Notes() const {
   std::vector<std::string> notes;
-  if (is_pair_) {
-    notes.push_back("Rows follow the wall clocks of the nodes, but no effect stands above its cause.");
-    if (HasHybridCounter())
-      notes.push_back("A hybrid clock counts events, and only a write advances it to the wall clock.");
+  if (shows_times_) {
+    notes.push_back("Rows are in causal order, and otherwise ordered by the wall clocks of the nodes.");
   } else if (!view_.points.empty()) {
-    notes.push_back(
-        "Rows follow the Lamport counters, not the time. Hidden events use the numbers in between.");
+    notes.push_back("Rows are ordered by Lamport counter, not by time. Hidden events account for the gaps.");
   }
   const std::string key = Printable(options_.keys.key);
   if (options_.keys.match == KeyFilter::Match::kExact)

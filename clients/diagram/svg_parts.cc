@@ -125,11 +125,11 @@ absl::string_view Meaning(Sign sign) {
     case Sign::kDelayed:
       return "delayed message";
     case Sign::kCopy:
-      return "second copy of a message";
+      return "duplicated message";
     case Sign::kLost:
       return "lost message";
     case Sign::kUnseen:
-      return "not seen to arrive";
+      return "delivery not observed";
     case Sign::kOutside:
       return "other end not drawn";
     case Sign::kRefusal:

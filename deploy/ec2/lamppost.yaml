@@ -5,11 +5,11 @@ Description: >-
 Metadata:
   cfn-lint:
     config:
-      # The empty defaults of VpcId and the subnets are no ids. The rule Production keeps them from being used.
+      # The empty defaults of VpcId and the subnets are not valid ids. The rule Production prevents their use.
       ignore_checks: [W1030]
   AWS::CloudFormation::Interface:
     ParameterGroups:
-      - Label: {default: All that the labs need}
+      - Label: {default: Required settings (all that the labs need)}
         Parameters: [Mode, PackageUrl, PackageSha256, KeyName]
       - Label: {default: Only for production}
         Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr, SecretName, Pair, RedisPasswordSha256, WitnessUrl]
@@ -20,7 +20,7 @@ Parameters:
   Mode:
     Type: String
     Description: >-
-      labs: three nodes on Ubuntu 22.04 in a new VPC, with faults enabled and data that ends with the stack;
+      labs: three nodes on Ubuntu 22.04 in a new VPC, with fault injection and data that is deleted with the stack;
       production: two or three nodes in your VPC
     Default: production
     AllowedValues: [labs, production]
@@ -41,8 +41,8 @@ Parameters:
   Clock:
     Type: String
     Description: >-
-      Decides between concurrent writes. hybrid: the later write wins, as applications expect; logical: counts 1, 2, 3,
-      for teaching; auto: hybrid in a pair, otherwise logical
+      Determines which of two concurrent writes wins. hybrid: the later write wins, as applications expect; logical:
+      counts 1, 2, 3, for teaching; auto: hybrid in a pair, otherwise logical
     Default: auto
     AllowedValues: [auto, hybrid, logical]
   SecretName:
@@ -54,7 +54,7 @@ Parameters:
     Type: String
     Description: >-
       Whether two nodes form a pair, whose primary serves all clients; a Redis password or a witness implies it. The
-      data keeps its shape
+      mode is stored with the data, and cannot be changed later
     Default: "false"
     AllowedValues: ["true", "false"]
   RedisPasswordSha256:
@@ -65,7 +65,7 @@ Parameters:
   WitnessUrl:
     Type: String
     Description: >-
-      For two nodes: the URL of a running witness, which keeps locks, ids and queues exact during a cut; empty for none
+      For two nodes: the URL of a running witness, which prevents split brain in a network partition; empty for none
     Default: ""
     AllowedPattern: (https://[A-Za-z0-9.-]+:[0-9]{1,5})?
     ConstraintDescription: a URL such as https://10.0.0.3:8000
@@ -81,7 +81,7 @@ Parameters:
     AllowedPattern: (vpc-[0-9a-f]+)?
   SubnetA:
     Type: String
-    Description: The subnet of node A and the function server; use a zone for each node to survive the loss of one
+    Description: The subnet of node A and the function server; give each node its own zone to survive a zone outage
     Default: ""
     AllowedPattern: (subnet-[0-9a-f]+)?
   SubnetB:
@@ -429,7 +429,7 @@ Resources:
               VolumeSize: !Ref DataGiB
               Encrypted: true
               # In production, the data survives if an instance is terminated by mistake. The labs leave no volume
-              # behind that would go on costing money.
+              # behind that would keep costing money.
               DeleteOnTermination: !If [IsLabs, true, false]
 
   NodeA:
@@ -546,7 +546,7 @@ Outputs:
         - !Sub ://${InterfaceA.PrimaryPrivateIpAddress}:8000 status
   Redis:
     Condition: HasRedis
-    Description: Asks for the password; the nodes act as one Redis, so clients or a balancer can use any of them
+    Description: Asks for the password; the nodes act as one Redis server, so clients or a load balancer can use either
     Value: !Sub redis-cli -h ${InterfaceA.PrimaryPrivateIpAddress} --askpass GET x
   Call:
     Condition: HasFunctions

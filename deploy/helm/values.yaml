@@ -1,10 +1,10 @@
 # docs/pair/kubernetes.md explains how to install, secure and scale a cluster.
 
-# False: the chart creates nothing. For the `condition` of a dependency.
+# If false, the chart creates nothing. Use this as the `condition` of a dependency.
 enabled: true
 
-# The objects are named RELEASE-lamppost. These replace "lamppost", or the whole name of at most 29 characters.
-# Another name is another cluster, with new volumes.
+# The objects are named RELEASE-lamppost. nameOverride replaces "lamppost", and fullnameOverride replaces the whole name
+# (at most 29 characters). Changing the name creates a different cluster, with new volumes.
 nameOverride: ""
 fullnameOverride: ""
 
@@ -13,8 +13,8 @@ image:
   tag: ""          # Empty: the chart's appVersion.
   pullSecrets: []  # The names of Secrets for a private registry.
 
-# pair: one or two nodes, whose primary serves all clients. cluster: any number of nodes, without a leader or a Redis
-# port. The data keeps its shape, so an upgrade cannot change this. See docs/reference/failover.md.
+# The mode. pair: one or two nodes, whose primary serves all clients. cluster: any number of nodes, without a leader or
+# a Redis port. The mode is stored with the data, so an upgrade cannot change it. See docs/reference/failover.md.
 shape: pair
 
 # The number of nodes. Each node stores all data. More than two need shape=cluster.
@@ -36,14 +36,14 @@ redis:
 
 # Only for a pair.
 failover:
-  # After this time without a heartbeat, a node counts as lost: from 1s to 30s. Raise it on a noisy network.
-  # Then also set LAMPPOST_KV_DRAIN_TIMEOUT in env to at least this time plus 3 s, and keep wait at least as long.
+  # Treat a node as failed after this time without a heartbeat (1s to 30s). Raise it on an unreliable network. If you
+  # do, also set LAMPPOST_KV_DRAIN_TIMEOUT in env to at least the timeout plus 3 s, and `wait` to at least the timeout.
   timeout: 2s
-  # How long a restarted node waits for the others before it serves alone, or "forever". They find its new address only
-  # when their DNS caches expire, which usually takes up to 30 seconds. With a witness, the witness decides instead.
+  # How long a restarted node waits for its peer before it serves without it, or "forever". The peer finds the node's
+  # new address only when its DNS cache expires, which usually takes up to 30 seconds. Ignored if there is a witness.
   wait: 60s
 
-# With a witness, only one of two nodes serves during a cut, so locks, ids and queues stay exact.
+# A witness prevents split brain: only one node serves during a network partition. Use one for locks, ids and queues.
 witness:
   # Starts a witness, which needs a third host.
   enabled: false
@@ -62,14 +62,14 @@ env:
 # Turns on TLS. The name of a Secret with the keys secret and access, and also witness and functions if those pods run.
 # Empty: every client that can reach a pod has full access.
 tlsSecret: ""
-# Further names for the certificates, such as that of a load balancer. They already have the names of the Services.
+# Additional host names for the certificates, such as that of a load balancer. The Services are always included.
 tlsHosts: []
 
 # Creates a PodMonitor, which needs the Prometheus Operator.
 podMonitor: false
 
-# A pod waits rather than share a host while another host has none. Turn this off if local volumes already share a host.
-# The witness never shares a host with a node while this is on.
+# If true, a pod stays pending instead of sharing a host with another pod while some host has no pod, and the witness
+# never shares a host with a node. Turn this off if the local volumes of two pods are already on the same host.
 spreadStrictly: true
 
 # Any ids work. Set the three ids to null if the platform assigns them, as OpenShift does.

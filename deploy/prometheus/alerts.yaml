@@ -1,4 +1,4 @@
-# Alert rules for Lamppost. Each runbook is a section below /usr/share/doc/lamppost that says what to do.
+# Alert rules for Lamppost. Each runbook is a section of the troubleshooting guide, under /usr/share/doc/lamppost.
 # docs/reference/metrics.md lists the metrics. The rules expect the job names of prometheus.yaml.
 groups:
   - name: lamppost
@@ -9,7 +9,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.job }} at {{ $labels.instance }} does not respond"
+          summary: "{{ $labels.job }} on {{ $labels.instance }} does not respond"
           runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostDriverStuck
         expr: lamppost_driver_up == 0
@@ -25,7 +25,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is not in the state serving, and fails its health check"
+          summary: "{{ $labels.instance }} is not serving, and fails its health check"
           runbook: docs/pair/troubleshooting.md#a-node-is-behind
       - alert: LamppostWritesRefused
         expr: lamppost_kv_writes_refused == 1
@@ -48,7 +48,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has stopped waiting for {{ $labels.peer }}, because its disk ran short"
+          summary: "{{ $labels.instance }} has stopped waiting for {{ $labels.peer }} to catch up, in order to free disk space"
           runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostPeerBehind
         expr: lamppost_kv_peer_lag_seconds > 60
@@ -67,7 +67,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the primary {{ $labels.instance }} has no in-sync replica, so only it has its new writes"
+          summary: "the primary {{ $labels.instance }} has no in-sync replica, so new writes have only one copy"
           runbook: docs/pair/troubleshooting.md#a-node-is-behind
       - alert: LamppostUnprotected
         expr: lamppost_kv_pair_witness == 1 and on (job, instance) lamppost_kv_pair_witness_protected == 0
@@ -75,28 +75,28 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a witness, but the loss of a node could stop the service"
+          summary: "{{ $labels.instance }} has a witness, but automatic failover is not ready: losing a node could stop the service"
           runbook: docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair
       - alert: LamppostPrimariesMet
         expr: increase(lamppost_kv_pair_primaries_met_total[1h]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has met another primary after a cut, and their writes have merged"
-          runbook: docs/pair/troubleshooting.md#the-link-is-cut
+          summary: "{{ $labels.instance }} was one of two primaries (split brain), and the writes of both have been merged"
+          runbook: docs/pair/troubleshooting.md#the-network-is-partitioned
       - alert: LamppostCommandsAtLimit
         expr: increase(lamppost_kv_redis_limit_failures_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Redis commands at {{ $labels.instance }} have failed at the limit of {{ $labels.option }}"
+          summary: "Redis commands on {{ $labels.instance }} have failed because they exceeded {{ $labels.option }}"
           runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostClientsRefused
         expr: increase(lamppost_kv_redis_refused_connections_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has refused Redis clients, because it has too many"
+          summary: "{{ $labels.instance }} has refused Redis clients, because it has reached its connection limit"
           runbook: docs/pair/troubleshooting.md#a-limit-is-reached
       - alert: LamppostClocksDiffer
         expr: abs(lamppost_kv_peer_clock_offset_seconds) > 1
@@ -107,12 +107,12 @@ groups:
           summary: "the wall clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
           runbook: docs/pair/troubleshooting.md#the-clocks-differ
       - alert: LamppostClockAhead
-        # A lead that a client has caused ends within a minute.
+        # If a client has pushed the clock ahead, the wall clock catches up within a minute.
         expr: max_over_time(lamppost_kv_clock_lead_seconds[5m]) > 1
         labels:
           severity: warning
         annotations:
-          summary: "the hybrid clock of {{ $labels.instance }} has led its wall clock by {{ $value | humanizeDuration }}"
+          summary: "the hybrid clock of {{ $labels.instance }} has been ahead of its wall clock by {{ $value | humanizeDuration }}"
           runbook: docs/pair/troubleshooting.md#the-clocks-differ
       - alert: LamppostStabilityBlocked
         expr: lamppost_kv_stable_blocked_by > 0 and on (job, instance) lamppost_kv_stable_lag_seconds > 3600
@@ -120,7 +120,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} keeps {{ $labels.instance }} from collecting tombstones"
+          summary: "{{ $labels.node }} prevents {{ $labels.instance }} from garbage-collecting tombstones"
           runbook: docs/pair/troubleshooting.md#a-node-is-down
       - alert: LamppostPeersDiverged
         expr: lamppost_kv_divergent_buckets > 0
@@ -128,15 +128,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} and {{ $labels.peer }} have diverged: the same writes, but different data"
-          runbook: docs/pair/troubleshooting.md#a-store-is-damaged
+          summary: "{{ $labels.instance }} and {{ $labels.peer }} have diverged: they have applied the same writes, but their data differs"
+          runbook: docs/pair/troubleshooting.md#a-store-is-corrupt
       - alert: LamppostStoreDamaged
         expr: lamppost_kv_damaged_stores > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a damaged store, whose writes may need lamppost rescue"
-          runbook: docs/pair/troubleshooting.md#a-store-is-damaged
+          summary: "{{ $labels.instance }} has a corrupt store; you may need to recover its writes with lamppost rescue"
+          runbook: docs/pair/troubleshooting.md#a-store-is-corrupt
       - alert: LamppostBackupMissing
         expr: time() - lamppost_kv_last_backup_timestamp_seconds > 25 * 3600 or lamppost_kv_last_backup_failed == 1
         for: 1h
@@ -150,8 +150,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} concurrent writes at {{ $labels.instance }} within an hour"
-          runbook: docs/pair/troubleshooting.md#the-link-is-cut
+          summary: "{{ $value | humanize }} concurrent writes on {{ $labels.instance }} within an hour"
+          runbook: docs/pair/troubleshooting.md#the-network-is-partitioned
       - alert: LamppostDiskNearlyFull
         expr: lamppost_kv_disk_free_bytes < 4 * lamppost_kv_disk_reserve_bytes + 5e8
         for: 5m
@@ -199,7 +199,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "calls of {{ $labels.function }} at {{ $labels.instance }} have an unknown outcome"
+          summary: "calls of {{ $labels.function }} on {{ $labels.instance }} have an unknown outcome"
           runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
       - alert: LamppostRequestStoreDown
         expr: lamppost_rpc_store_up == 0

@@ -15,7 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "lamppost-kv at a:1 does not respond"
+              summary: "lamppost-kv on a:1 does not respond"
               runbook: docs/pair/troubleshooting.md#a-node-is-down
   - name: LamppostDown stays quiet
     interval: 1m
@@ -51,7 +51,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", state: serving}
             exp_annotations:
-              summary: "a:1 is not in the state serving, and fails its health check"
+              summary: "a:1 is not serving, and fails its health check"
               runbook: docs/pair/troubleshooting.md#a-node-is-behind
   - name: LamppostNotServing stays quiet
     interval: 1m
@@ -129,7 +129,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "the primary a:1 has no in-sync replica, so only it has its new writes"
+              summary: "the primary a:1 has no in-sync replica, so new writes have only one copy"
               runbook: docs/pair/troubleshooting.md#a-node-is-behind
   - name: LamppostNoInSyncReplica stays quiet
     interval: 1m
@@ -153,7 +153,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 has a witness, but the loss of a node could stop the service"
+              summary: "a:1 has a witness, but automatic failover is not ready: losing a node could stop the service"
               runbook: docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair
   - name: LamppostUnprotected stays quiet
     interval: 1m
@@ -174,8 +174,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 has met another primary after a cut, and their writes have merged"
-              runbook: docs/pair/troubleshooting.md#the-link-is-cut
+              summary: "a:1 was one of two primaries (split brain), and the writes of both have been merged"
+              runbook: docs/pair/troubleshooting.md#the-network-is-partitioned
   - name: LamppostPrimariesMet stays quiet
     interval: 1m
     input_series:
@@ -193,7 +193,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", option: "--memory-bytes-max"}
             exp_annotations:
-              summary: "Redis commands at a:1 have failed at the limit of --memory-bytes-max"
+              summary: "Redis commands on a:1 have failed because they exceeded --memory-bytes-max"
               runbook: docs/pair/troubleshooting.md#a-limit-is-reached
   - name: LamppostCommandsAtLimit stays quiet
     interval: 1m
@@ -212,7 +212,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 has refused Redis clients, because it has too many"
+              summary: "a:1 has refused Redis clients, because it has reached its connection limit"
               runbook: docs/pair/troubleshooting.md#a-limit-is-reached
   - name: LamppostClientsRefused stays quiet
     interval: 1m
@@ -248,7 +248,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "the hybrid clock of a:1 has led its wall clock by 45s"
+              summary: "the hybrid clock of a:1 has been ahead of its wall clock by 45s"
               runbook: docs/pair/troubleshooting.md#the-clocks-differ
       - {eval_time: 10m, alertname: LamppostClockAhead, exp_alerts: []}
   - name: LamppostPeerGivenUp fires at once, and ends when the peer returns
@@ -262,7 +262,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: B}
             exp_annotations:
-              summary: "a:1 has stopped waiting for B, because its disk ran short"
+              summary: "a:1 has stopped waiting for B to catch up, in order to free disk space"
               runbook: docs/pair/troubleshooting.md#a-node-is-down
       - {eval_time: 5m, alertname: LamppostPeerGivenUp, exp_alerts: []}
   - name: LamppostStabilityBlocked fires
@@ -276,7 +276,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", node: C}
             exp_annotations:
-              summary: "C keeps a:1 from collecting tombstones"
+              summary: "C prevents a:1 from garbage-collecting tombstones"
               runbook: docs/pair/troubleshooting.md#a-node-is-down
   - name: LamppostStabilityBlocked stays quiet
     interval: 1m
@@ -295,8 +295,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
             exp_annotations:
-              summary: "a:1 and C have diverged: the same writes, but different data"
-              runbook: docs/pair/troubleshooting.md#a-store-is-damaged
+              summary: "a:1 and C have diverged: they have applied the same writes, but their data differs"
+              runbook: docs/pair/troubleshooting.md#a-store-is-corrupt
   - name: LamppostPeersDiverged stays quiet
     interval: 1m
     input_series:
@@ -313,8 +313,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 has a damaged store, whose writes may need lamppost rescue"
-              runbook: docs/pair/troubleshooting.md#a-store-is-damaged
+              summary: "a:1 has a corrupt store; you may need to recover its writes with lamppost rescue"
+              runbook: docs/pair/troubleshooting.md#a-store-is-corrupt
   - name: LamppostStoreDamaged stays quiet
     interval: 1m
     input_series:
@@ -363,8 +363,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "240 concurrent writes at a:1 within an hour"
-              runbook: docs/pair/troubleshooting.md#the-link-is-cut
+              summary: "240 concurrent writes on a:1 within an hour"
+              runbook: docs/pair/troubleshooting.md#the-network-is-partitioned
   - name: LamppostConflictsRising stays quiet
     interval: 1m
     input_series:
@@ -481,7 +481,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-rpc, instance: "r:1", function: add, outcome: unknown}
             exp_annotations:
-              summary: "calls of add at r:1 have an unknown outcome"
+              summary: "calls of add on r:1 have an unknown outcome"
               runbook: docs/pair/troubleshooting.md#a-function-server-has-a-problem
   - name: LamppostUnknownOutcomes stays quiet
     interval: 1m

@@ -103,4 +103,4 @@ def slow_down(_error):
 def apologize(error):
     if not isinstance(error.original_exception, (redis.ConnectionError, kombu.exceptions.OperationalError)):
         return error
-    return f'<meta http-equiv="refresh" content="2; url=/">Host {HOST} cannot reach its Redis.', 503
+    return f'<meta http-equiv="refresh" content="2; url=/">Host {HOST} cannot reach its Redis server.', 503

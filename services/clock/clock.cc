@@ -10,7 +10,7 @@ std::optional<uint64_t> LamportClock::TickBelow(uint64_t headroom) {
     const uint64_t limit = limit_.load(std::memory_order_acquire);
     if (now >= limit || limit - now <= headroom) return std::nullopt;
   } while (!now_.compare_exchange_weak(now, now + 1));
-  if (now + 1 > limit_.load()) return std::nullopt;  // See Release.
+  if (now + 1 > limit_.load()) return std::nullopt;  // A concurrent Release may have lowered the limit.
   return now + 1;
 }
 
@@ -35,7 +35,7 @@ LamportClock::Observed LamportClock::Observe(uint64_t remote, uint64_t* local) {
   uint64_t next;
   do {
     next = std::max(now, remote) + 1;
-    // Keeps some counters for the events that follow, such as the answer to this message.
+    // Leave some reserved counters for the events that follow, such as the response to this message.
     if (next + headroom_ + headroom_ / 2 > limit_.load(std::memory_order_acquire))
       return Observed::kNeedsReservation;
   } while (!now_.compare_exchange_weak(now, next));
@@ -49,9 +49,9 @@ void LamportClock::Reserve(uint64_t limit) {
   }
 }
 
-// Another thread may just be advancing the counter under the old limit. It reads the limit again afterwards,
-// and all four accesses are sequentially consistent. So either it sees the new limit, or the second read here
-// sees its counter.
+// Another thread may be advancing the counter under the old limit right now. That thread reads the limit
+// again afterwards, and all four accesses are sequentially consistent. So either that thread sees the new
+// limit and discards its counter, or the second read of now_ here includes its counter.
 uint64_t LamportClock::Release(uint64_t kept) {
   const uint64_t limit = std::min(limit_.load(), now_.load() + kept);
   limit_.store(limit);

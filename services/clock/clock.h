@@ -4,12 +4,14 @@
 // Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System", CACM 21(7), 1978).
 //
 // No counter leaves the process before a limit above it is durable, and a restart continues from that limit,
-// so no counter is issued twice (CommitPipeline explains one exception). The owner makes the limit durable
-// (Replicator puts it into its batches); the clock itself does no I/O.
+// so no counter is issued twice (CommitPipeline explains one exception). The counters up to the limit are the
+// clock's *reservation*. The clock itself does no I/O: its *owner*, the component that writes to the store,
+// makes the limit durable. For example, Replicator puts the limit into its write batches.
 //
 // Counters only grow, so a forged counter does lasting damage: a cluster that has adopted it can never go
 // back. A node therefore lets only members that it has contacted itself raise its clock without limit. A
-// JumpBudget limits all other senders. Honest ones never use it up, because they only know counters of nodes.
+// JumpBudget limits all other senders. Honest clients never exhaust the budget, because they only send
+// counters that a node has issued.
 //
 // Thread-safe and lock-free.
 #ifndef LAMPPOST_SERVICES_CLOCK_CLOCK_H_
@@ -26,8 +28,8 @@
 
 namespace lamppost {
 
-// Whether the counter is a time that a hybrid clock has issued: microseconds since 1970, from September 2020
-// on. No cluster counts that far by itself.
+// Whether the counter looks like that of a hybrid clock: microseconds since 1970, from September 2020 on. A
+// purely logical clock never counts that far.
 inline bool IsHybridCounter(uint64_t counter) {
   return counter >= 1'600'000'000'000'000 && counter < uint64_t{1} << 53;
 }
@@ -36,12 +38,13 @@ class LamportClock {
  public:
   // Size of a large reservation. It lasts 5 s at 200,000 events a second, and 1 s in a hybrid clock.
   static constexpr uint64_t kBlock = uint64_t{1} << 20;
-  // The part of such a reservation that only the owner may use, so that calls which arrive during a long
-  // commit cannot exhaust it.
+  // The part of a reservation that only the owner may use, so that calls which arrive during a long commit
+  // cannot use up all reserved counters.
   static constexpr uint64_t kHeadroom = kBlock / 4;
-  // The clock never follows a greater counter. The 2^48 counters above it last for years of local events.
+  // The clock rejects remote counters above this value. The 2^48 counters above it last for years of local
+  // events.
   static constexpr uint64_t kCounterMax = UINT64_MAX - (uint64_t{1} << 48);
-  // No clock can reach this counter, so a stored limit above it is damaged.
+  // No clock can reach this counter, so a stored limit above it is corrupt.
   static constexpr uint64_t kLimitMax = UINT64_MAX - (uint64_t{1} << 32);
 
   enum class Observed {
@@ -59,9 +62,11 @@ class LamportClock {
 
   // Returns the counter of a new event, or nothing if only the owner's headroom is left.
   std::optional<uint64_t> Tick() { return TickBelow(headroom_); }
-  // Returns the counter for a message that is no event: the present one, or the highest one that is durable.
+  // Returns a counter without ticking, for a message that is not an event: the current counter, capped at the
+  // durable limit.
   uint64_t Read() const { return std::min(now(), limit()); }
-  // Returns the counter for an answer that cannot wait: as Tick, or else as Read.
+  // Returns a counter for a response that cannot wait for a reservation: ticks if possible, and otherwise
+  // returns Read().
   uint64_t Stamp() { return Tick().value_or(Read()); }
   // As Tick, but may use the whole reservation. Only for the clock's owner.
   std::optional<uint64_t> OwnerTick() { return TickBelow(0); }
@@ -69,23 +74,25 @@ class LamportClock {
   // must make a limit above the counter durable before the event leaves the process.
   uint64_t TickUnreserved(uint64_t least);
 
-  // Receives a message as an event: the counter becomes max(local, remote) + 1. After kOk, `local` has the
-  // counter before the event, unless it is null.
+  // Receives a message as an event: the counter becomes max(current counter, remote) + 1. On kOk, stores the
+  // previous counter in `*local`, unless `local` is null.
   Observed Observe(uint64_t remote, uint64_t* local = nullptr);
-  // Follows a message that is not an event, such as a heartbeat: the counter becomes max(local, remote), even
-  // beyond the limit. The owner's next reservation covers it. Returns false if it is above kCounterMax.
+  // Receives a message that is not an event, such as a heartbeat: the counter becomes max(current counter,
+  // remote), even beyond the limit. The owner's next reservation then covers it. Returns false if `remote` is
+  // above kCounterMax.
   bool Follow(uint64_t remote);
 
-  // Allows counters up to and including `limit`. Call it once the limit is durable. A lower limit than the
-  // present one has no effect.
+  // Allows counters up to and including `limit`. Call it once the limit is durable. A limit below the current
+  // one has no effect.
   void Reserve(uint64_t limit);
-  // Gives all but `kept` of the reserved counters back. Returns the lowest limit that the owner may store.
+  // Lowers the limit so that at most `kept` reserved counters remain. Returns the lowest limit that the owner
+  // may store.
   uint64_t Release(uint64_t kept);
 
   // The last counter that was issued.
   uint64_t now() const { return now_.load(std::memory_order_acquire); }
   uint64_t limit() const { return limit_.load(std::memory_order_acquire); }
-  // True if less than half a block is left.
+  // True if less than half of kBlock is left of the reservation.
   bool RunsLow() const { return now() + kBlock / 2 > limit(); }
 
  private:
@@ -102,9 +109,9 @@ class LamportClock {
 // take at most half of what is left, so a hostile client cannot empty the bucket at once. The refill rate
 // exceeds the event rate of any cluster.
 //
-// Small jumps are free, so an attack never locks out ordinary clients: after a restart, two nodes can be
-// several blocks apart. A client that used up the counters with small jumps would have to flood a node for
-// years. A hybrid counter is free up to the wall clock, because any member may have issued it.
+// Jumps of up to kFree are not charged, so an attack never locks out ordinary clients: after a restart, two
+// nodes can be several kBlock apart. A client would have to send such small jumps for years to use up the
+// counters. A hybrid counter is not charged up to the wall clock, because any member may have issued it.
 class JumpBudget {
  public:
   static constexpr uint64_t kBurst = uint64_t{1} << 40;
@@ -150,8 +157,7 @@ struct Origin {
   }
 };
 
-// The Lamport timestamp of an event. If one event could have caused another, the cause has the smaller
-// timestamp.
+// The Lamport timestamp of an event. If event a happened before event b, then a has the smaller timestamp.
 //
 // Timestamps are compared by counter, then node id (bytewise), then incarnation. This is a strict total
 // order, and no two events of a cluster share a timestamp.
@@ -159,7 +165,7 @@ struct Timestamp {
   uint64_t counter = 0;
   Origin origin;
 
-  // Spelled out, because applications include this header with C++17.
+  // The comparisons are not defaulted, because applications include this header with C++17.
   friend bool operator==(const Timestamp& a, const Timestamp& b) {
     return a.counter == b.counter && a.origin == b.origin;
   }

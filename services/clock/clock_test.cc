@@ -197,8 +197,8 @@ TEST(LamportClockTest, IssuesNoCounterAboveTheLimitThatReleaseReturns) {
   }
 }
 
-// A restarted member continues from its clock limit, which is probably close to this node's own. After such a
-// jump, there must still be counters for the answer and the writes of the group.
+// A restarted member continues from its clock limit, which is probably close to this node's own limit. After
+// such a jump, reserved counters must remain for the response and for the writes of the same commit.
 TEST(LamportClockTest, ObserveLeavesCountersForLaterEvents) {
   LamportClock clock(0);
   clock.Reserve(kBlock);

@@ -108,6 +108,11 @@ std::string JsonLine(absl::Time time, LogLevel level, absl::string_view message,
 std::atomic<LogLevel> log_level{LogLevel::kInfo};
 std::atomic<LogFormat> log_format{LogFormat::kLogfmt};
 
+std::string& LogNode() {
+  static auto* const node = new std::string;  // Never destroyed, because threads may log during the exit.
+  return *node;
+}
+
 void Write(LogLevel level, absl::string_view message, const std::vector<LogField>& fields) {
   std::string line = FormatLogLine(log_format, absl::Now(), level, message, fields);
   line.push_back('\n');
@@ -137,6 +142,10 @@ void SetLogOptions(const LogOptions& options) {
   log_format = options.format;
 }
 
+void SetLogNode(absl::string_view node) {
+  LogNode() = std::string(node);
+}
+
 bool LogEnabled(LogLevel level) {
   return level >= log_level;
 }
@@ -151,8 +160,12 @@ void Log(LogLevel level, absl::string_view message, const std::vector<LogField>&
 
 std::string FormatLogLine(LogFormat format, absl::Time time, LogLevel level, absl::string_view message,
                           const std::vector<LogField>& fields) {
-  return format == LogFormat::kJson ? JsonLine(time, level, message, fields)
-                                    : LogfmtLine(time, level, message, fields);
+  std::vector<LogField> all;
+  all.reserve(fields.size() + 1);
+  if (!LogNode().empty()) all.emplace_back("node", LogNode());
+  all.insert(all.end(), fields.begin(), fields.end());
+  return format == LogFormat::kJson ? JsonLine(time, level, message, all)
+                                    : LogfmtLine(time, level, message, all);
 }
 
 }  // namespace lamppost

@@ -1,7 +1,7 @@
 // Structured log with one event per line, for people and programs:
 //
-//   time=2026-01-31T12:00:00.123Z level=info message="peer is up" peer=B port=8000
-//   {"time":"2026-01-31T12:00:00.123Z","level":"info","message":"peer is up","peer":"B","port":8000}
+//   time=2026-01-31T12:00:00.123Z level=info message="peer is up" node=A peer=B
+//   {"time":"2026-01-31T12:00:00.123Z","level":"info","message":"peer is up","node":"A","peer":"B"}
 //
 // Values are escaped, so they cannot start a new line, forge a field or control a terminal. Thread-safe.
 #ifndef LAMPPOST_SERVICES_COMMON_LOG_H_
@@ -66,6 +66,10 @@ struct LogOptions {
 // knows its options.
 void SetLogOptions(const LogOptions& options);
 
+// Makes node=`node` the first field of every later event, so that servers can share a terminal or a log file.
+// An empty name removes the field. Not thread-safe: call it before any other thread starts.
+void SetLogNode(absl::string_view node);
+
 // True if an event of this level would be written. Check it before you compute expensive fields.
 bool LogEnabled(LogLevel level);
 
@@ -73,7 +77,8 @@ bool LogEnabled(LogLevel level);
 void Log(LogLevel level, absl::string_view message, std::initializer_list<LogField> fields = {});
 void Log(LogLevel level, absl::string_view message, const std::vector<LogField>& fields);
 
-// Returns the line that Log writes, without the newline. A field time, level or message gets a trailing '_'.
+// Returns the line that Log writes, without the newline, but with the field from SetLogNode. A field named
+// time, level or message gets a trailing '_'.
 std::string FormatLogLine(LogFormat format, absl::Time time, LogLevel level, absl::string_view message,
                           const std::vector<LogField>& fields);
 

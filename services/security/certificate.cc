@@ -160,7 +160,7 @@ absl::StatusOr<Authorities> Authorities::Parse(absl::string_view pem) {
   const std::shared_ptr<X509_STORE> store(X509_STORE_new(), X509_STORE_free);
   for (const CertificatePtr& certificate : *certificates) {
     if (X509_STORE_add_cert(store.get(), certificate.get()) != 1)
-      return BadCertificate("an authority's certificate cannot be loaded");
+      return BadCertificate("a CA certificate cannot be loaded");
   }
   return Authorities(store);
 }
@@ -327,10 +327,10 @@ absl::StatusOr<Certified> ParseAuthority(const KeyPair& pair) {
   absl::StatusOr<std::vector<CertificatePtr>> certificates = ParseCertificates(pair.certificate);
   if (!certificates.ok()) return certificates.status();
   Certified certified{std::move((*certificates)[0]), ParseKey(pair.key)};
-  if (certified.key == nullptr) return BadCertificate("the authority's key is encrypted or cannot be read");
+  if (certified.key == nullptr) return BadCertificate("the CA's key is encrypted or cannot be read");
   const bool fits = X509_check_private_key(certified.certificate.get(), certified.key.get()) == 1;
   ERR_clear_error();
-  if (!fits) return BadCertificate("the key does not match the authority's certificate");
+  if (!fits) return BadCertificate("the key does not match the CA's certificate");
   return certified;
 }
 
@@ -356,7 +356,7 @@ absl::StatusOr<KeyPair> MakeAuthority(absl::string_view name, const Validity& va
       !AddExtension(self, self, NID_key_usage, "critical,keyCertSign,cRLSign") ||
       !AddExtension(self, self, NID_subject_key_identifier, "hash") ||
       X509_sign(self, key.get(), EVP_sha256()) == 0) {
-    return Failed("cannot create an authority");
+    return Failed("cannot create a certificate authority");
   }
   return PemOf(self, key.get());
 }
@@ -390,7 +390,7 @@ absl::StatusOr<std::string> CertifyAuthority(EVP_PKEY* key, EVP_PKEY* signer) {
       X509_set_issuer_name(made.get(), X509_get_subject_name(issuer.get())) != 1 ||
       !AddExtension(made.get(), issuer.get(), NID_authority_key_identifier, "keyid:always") ||
       X509_sign(made.get(), signer, EVP_sha256()) == 0 || PEM_write_bio_X509(text.get(), made.get()) != 1) {
-    return Failed("cannot create an authority");
+    return Failed("cannot create a certificate authority");
   }
   return TextOf(text.get());
 }

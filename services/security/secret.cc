@@ -182,7 +182,7 @@ absl::StatusOr<Secret> Secret::Parse(absl::string_view line) {
     if (secret.Text() == line && (!is_for_witness || ImportKey(secret.cluster_key_, nullptr) != nullptr))
       return secret;
   }
-  return BadSecret("the secret is incomplete or has a typing error; copy it again");
+  return BadSecret("the secret is incomplete or has a typo; copy it again");
 }
 
 std::string Secret::Text() const {

@@ -50,7 +50,7 @@ TEST(SecretTest, DerivesTheSameInEveryRelease) {
 TEST(SecretTest, RefusesAPasswordAndEachTypingError) {
   EXPECT_THAT(ErrorOfSecrets("correct horse battery staple"), HasSubstr("lamppost secret new"));
   EXPECT_THAT(ErrorOfSecrets("hunter2"), ::testing::Not(HasSubstr("hunter2")));
-  EXPECT_THAT(ErrorOfSecrets("lps_" + std::string(48, 'A')), HasSubstr("typing error"));
+  EXPECT_THAT(ErrorOfSecrets("lps_" + std::string(48, 'A')), HasSubstr("has a typo"));
   const Secret secret = Secret::Parse(kKnownSecret).value();
   for (const std::string& text : {secret.Text(), secret.ForWitness().Text()}) {
     EXPECT_TRUE(Secret::Parse(text).ok());

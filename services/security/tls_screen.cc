@@ -65,7 +65,7 @@ bool HasCheapKey(absl::string_view certificate) {
 // Returns the rule that the body of a Certificate message breaks, or null (RFC 8446, section 4.4.2).
 const char* CheckChain(absl::string_view body, int version) {
   constexpr const char* kTooLong =
-      "its chain has more than 33 certificates or 32 KiB; send only those it needs";
+      "its chain has more than 33 certificates or 32 KiB; send only the certificates that are needed";
   static_assert(kChainMax == 33 && TlsScreen::kChainBytesMax == 32 << 10, "the text names the limits");
   if (body.size() > TlsScreen::kChainBytesMax) return kTooLong;
   if (version == TLS1_3_VERSION) TakeWithLength(&body, 1);  // The context.

@@ -50,7 +50,7 @@ absl::Status CheckMetricsFlags(const ServerFlags& flags, ServerSettings* setting
   absl::StatusOr<Address> address = ListenAddressOf("--metrics-listen", host, flags.metrics_port);
   if (!address.ok()) return address.status();
   if (!IsLoopback(address->host)) {
-    settings->warnings.push_back(absl::StrCat("serves metrics as plain text on ", address->HostPort(),
+    settings->warnings.push_back(absl::StrCat("serving metrics as plain text on ", address->HostPort(),
                                               ": everyone who can reach this port can read them"));
   }
   settings->metrics = *std::move(address);
@@ -66,7 +66,7 @@ absl::Status CheckListenFlags(const ServerFlags& flags, PlainText plain_text, ab
   absl::StatusOr<Address> address = ListenAddressOf("--listen", host, flags.port);
   if (!address.ok()) return address.status();
   if (!is_tls && !IsLoopback(address->host)) {
-    settings->warnings.push_back(absl::StrCat("serves plain text on ", address->HostPort(),
+    settings->warnings.push_back(absl::StrCat("serving plain text on ", address->HostPort(),
                                               ": everyone who can reach this port can ", callers_can));
   }
   settings->listen.push_back(*std::move(address));
@@ -140,7 +140,6 @@ std::vector<std::string> BindVariables(CLI::App* app, absl::string_view program)
       option->envname(name);
       continue;
     }
-    option->required(false);  // The address may have replaced the value of the image; see DeclarePort.
     warnings.push_back(absl::StrCat("ignoring the environment variable ", name,
                                     ", which Kubernetes or Docker has set to the address of a service"));
   }
@@ -197,10 +196,10 @@ absl::StatusOr<Address> ListenAddressOf(absl::string_view option, std::string ho
   return address;
 }
 
-void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags) {
-  flags->port = image_port;
+void DeclarePort(CLI::App* app, int default_port, ServerFlags* flags) {
+  flags->port = default_port;
   app->add_option("--port", flags->port, "Serve on this port; 0 selects a free port")
-      ->required()
+      ->capture_default_str()
       ->check(CLI::Range(0, 65535))
       ->type_name("PORT")
       ->group("Network");
@@ -225,7 +224,7 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
   app->option_defaults()->group("Limits");
   AddSizeOption(app, "--memory-bytes-max", &flags->memory_bytes_max, {kMemoryBytesMin, uint64_t{1} << 50},
                 "Keep the process within this much memory, if necessary by closing connections of clients; "
-                "also sets the number of clients; if not given, half of the memory available to it");
+                "also sets the maximum number of clients; if not given, half of the available memory");
 
   app->option_defaults()->group("Security");
   app->add_flag("--insecure", flags->insecure, "Serve plain text on every interface");
@@ -235,8 +234,8 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
          "secret in FILE; 'lamppost secret new' creates one")
       ->type_name("FILE");
   app->add_option("--tls-hosts", flags->tls.hosts,
-                  "With --secret-file: add these names and addresses to the certificate, such as that of a "
-                  "load balancer")
+                  "Add these names and addresses, such as a load balancer's, to the certificate; requires "
+                  "--secret-file")
       ->delimiter(',')
       ->type_name("HOST,...");
   app->add_option(
@@ -244,13 +243,15 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
          "Serve TLS on every interface with your own certificate (PEM) instead, which must contain the "
          "server's identity")
       ->type_name("FILE");
-  app->add_option("--tls-key", flags->tls.key, "The private key of the certificate (PEM)")->type_name("FILE");
+  app->add_option("--tls-key", flags->tls.key, "Read the certificate's private key from FILE (PEM)")
+      ->type_name("FILE");
   app->add_option("--tls-ca", flags->tls.authorities,
-                  "The certificate authorities that verify clients and other servers (PEM)")
+                  "Verify clients and other servers with the certificate authorities (CAs) in FILE (PEM)")
       ->type_name("FILE");
   app->add_option("--access-file", flags->tls.access,
-                  "With TLS, or for the Redis port of a node: the roles and tokens of all users; if not "
-                  "given, the secret's admin token and every user with a valid certificate have full access")
+                  "Read the roles and tokens of all users from FILE; requires TLS, except for the Redis port "
+                  "of a node; if not given, the secret's admin token and every user with a valid certificate "
+                  "have full access")
       ->type_name("FILE");
   app->add_option(
          "--allow-origins", flags->allowed_origins,
@@ -259,7 +260,7 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
       ->delimiter(',')
       ->type_name("URL,...");
 
-  app->option_defaults()->group("Metrics and log");
+  app->option_defaults()->group("Metrics and logging");
   app->add_option(
          "--metrics-port", flags->metrics_port,
          "Serve Prometheus metrics on this port, over plain HTTP; 0 selects a free port; if not given, "
@@ -340,6 +341,20 @@ void PlaceIssuedFiles(const std::string& data_directory, ServerSettings* setting
   const absl::string_view all = absl::NullSafeStringView(std::getenv("RUNTIME_DIRECTORY"));
   const std::string first(all.substr(0, all.find(':')));
   security::SetIssuedPaths(first.empty() ? data_directory : first, &settings->tls);
+}
+
+void WarnAboutRemoteFaults(absl::string_view callers_can, ServerSettings* settings) {
+  if (IsLoopback(settings->listen[0].host)) return;
+  settings->warnings.push_back(absl::StrCat(
+      "fault injection is enabled: ",
+      settings->tls.empty() ? "every client that can reach this port" : "every admin", " can ", callers_can));
+}
+
+void LogFatalError(absl::string_view message, const absl::Status& error) {
+  std::string text(error.message());
+  if (ErrorReason(error) == reasons::kPortInUse)
+    text += "; stop the process that uses the port, or choose another port (see --help)";
+  Log(LogLevel::kError, message, {{"reason", ErrorReason(error)}, {"error", text}});
 }
 
 absl::Status UsageError(absl::string_view message) {

@@ -58,10 +58,10 @@ struct ServerSettings {
 // Whether other options than --insecure require plain text beyond this machine.
 enum class PlainText { kNotRequested, kRequested };
 
-// Declares --port, which is required. Separate from the other options, so that it comes first in the help.
-// image_port: the value of the option's variable in the Dockerfile. It applies if the address of a
-// service has overwritten that variable.
-void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags);
+// Declares --port. Separate from the other options, so that it comes first in the help. default_port must be
+// the port that the `lamppost` command uses by default. It must also equal the option's variable in the
+// Dockerfile, because it applies when Kubernetes or Docker overwrites that variable with a service's address.
+void DeclarePort(CLI::App* app, int default_port, ServerFlags* flags);
 // Declares all options but --port. listen_default: describes the default of --listen.
 void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerFlags* flags);
 
@@ -84,6 +84,13 @@ void PlaceIssuedFiles(const std::string& data_directory, ServerSettings* setting
 
 // Returns the address for the value of an option such as --listen. Errors are UsageErrors.
 absl::StatusOr<Address> ListenAddressOf(absl::string_view option, std::string host, int port);
+
+// Adds a warning if --enable-faults lets clients on other hosts inject faults. On loopback, the field in the
+// server's start line is enough. callers_can: the effect of a fault, such as "make calls fail".
+void WarnAboutRemoteFaults(absl::string_view callers_can, ServerSettings* settings);
+
+// Logs an error that makes the server exit, with advice if a port is in use.
+void LogFatalError(absl::string_view message, const absl::Status& error);
 
 absl::Status UsageError(absl::string_view message);
 ExitNow WrongUsage(absl::string_view program, const absl::Status& error);

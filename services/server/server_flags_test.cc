@@ -16,7 +16,7 @@ std::variant<ServerSettings, ExitNow> Parse(std::vector<const char*> arguments,
   arguments.insert(arguments.begin(), "/somewhere/lamppost-test");
   CLI::App app;
   ServerFlags flags;
-  DeclarePort(&app, /*image_port=*/8000, &flags);
+  DeclarePort(&app, /*default_port=*/8000, &flags);
   DeclareServerFlags(&app, "only loopback", &flags);
   if (auto exit_now =
           ParseFlags(&app, "lamppost-test", static_cast<int>(arguments.size()), arguments.data(), &flags)) {
@@ -159,7 +159,7 @@ TEST(ServerFlagsTest, WarnsAboutPlainTextOutsideLoopback) {
   const auto warned = std::get<ServerSettings>(Parse({"--port", "1", "--insecure"})).warnings;
   ASSERT_EQ(warned.size(), 1u);
   EXPECT_EQ(warned[0],
-            "serves plain text on 0.0.0.0:1: everyone who can reach this port can read everything");
+            "serving plain text on 0.0.0.0:1: everyone who can reach this port can read everything");
   EXPECT_TRUE(std::get<ServerSettings>(Parse({"--port", "1"})).warnings.empty());
 }
 
@@ -183,12 +183,12 @@ TEST(ServerFlagsTest, ServesMetricsOnRequestAndOnLoopbackByDefault) {
   EXPECT_EQ(open.metrics->HostPort(), "0.0.0.0:9100");
   ASSERT_EQ(open.warnings.size(), 1u);
   EXPECT_EQ(open.warnings[0],
-            "serves metrics as plain text on 0.0.0.0:9100: everyone who can reach this port can read them");
+            "serving metrics as plain text on 0.0.0.0:9100: everyone who can reach this port can read them");
 }
 
 TEST(ServerFlagsTest, WrongUsageExitsWithCode2AndNamesTheFlag) {
   const std::vector<std::pair<std::vector<const char*>, std::string>> cases = {
-      {{}, "--port"},
+      {{"--port", "x"}, "--port"},
       {{"--port", "70000"}, "--port"},
       {{"--port", "1", "--listen", "example.com"}, "--listen"},
       {{"--port", "1", "--drain-timeout", "-1s"}, "--drain-timeout"},

@@ -58,7 +58,7 @@ std::error_code LastError() {
 
 absl::Status Damaged(const std::string& directory, absl::string_view what) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   absl::StrCat("the data in ", directory, " is damaged: ", what));
+                   absl::StrCat("the data in ", directory, " is corrupt: ", what));
 }
 
 // The files of a database directory.
@@ -168,7 +168,7 @@ absl::Status SetStoreAside(const std::string& directory) {
   if (!error) error = SyncDirectory(top);
   if (!error) fs::rename(folder, top / absl::StrCat(kSetAsidePrefix, number), error);
   if (!error) error = SyncDirectory(top);
-  return error ? DirectoryError(directory, "set aside the store in", error) : absl::OkStatus();
+  return error ? DirectoryError(directory, "quarantine the store in", error) : absl::OkStatus();
 }
 
 std::vector<std::string> SetAsideStores(const std::string& directory) {
@@ -332,7 +332,7 @@ absl::Status CheckLogContent(absl::string_view content, absl::string_view file_n
     if (!std::exchange(is_in_damage, true)) {
       if (IsTornTail(content.substr(at), rest_of_block, block_is_full)) break;
       status = MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                         absl::StrCat("the log ", file_name, " is damaged at byte ", at, " of ",
+                         absl::StrCat("the log ", file_name, " is corrupt at byte ", at, " of ",
                                       content.size(), "; an interrupted write cannot have caused this"));
       if (!visit) break;
       visit({});
@@ -342,10 +342,10 @@ absl::Status CheckLogContent(absl::string_view content, absl::string_view file_n
   if (!status.ok() || at >= bytes_min) return status;
   return MakeError(
       absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-      absl::StrCat("the log ", file_name, " has lost acknowledged writes: it is truncated to ", at, " of ",
-                   bytes_min,
-                   " bytes. Check with 'lamppost status' if another member has them; then delete the file ",
-                   LogEnd::kFileName, " beside the log to start without them. Or restore a backup"));
+      absl::StrCat(
+          "the log ", file_name, " has lost acknowledged writes: it is truncated to ", at, " of ", bytes_min,
+          " bytes. Check with 'lamppost status' whether another member has them; then delete the file ",
+          LogEnd::kFileName, " next to the log to start without them. Or restore a backup"));
 }
 
 absl::Status CheckLogFile(const std::string& path, uint64_t bytes_min) {

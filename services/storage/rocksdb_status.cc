@@ -26,7 +26,7 @@ absl::Status FromRocksDb(const rocksdb::Status& status, absl::string_view direct
   // If a table is missing, the data is damaged, too.
   if (status.IsCorruption() || status.IsPathNotFound()) {
     return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                     absl::StrCat("the data in ", directory, " is damaged: ", cause));
+                     absl::StrCat("the data in ", directory, " is corrupt: ", cause));
   }
   if (status.IsNoSpace() || status.subcode() == rocksdb::Status::kSpaceLimit) {
     return MakeError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull,

@@ -71,7 +71,7 @@ absl::Status FromCheck(const rocksdb::Status& status, const std::string& path, c
   if (pace.IsStopped()) return absl::CancelledError("stopped");
   if (IsDamage(status)) {
     return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                     absl::StrCat("the table ", path, " is damaged: ", status.ToString()));
+                     absl::StrCat("the table ", path, " is corrupt: ", status.ToString()));
   }
   return MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                    absl::StrCat("the table ", path, " cannot be read: ", status.ToString()));

@@ -55,7 +55,7 @@ std::string BacklogLines(const Report& report) {
   return text + "\n";
 }
 
-// Returns the ratio of the servers' processor time per call.
+// Returns the ratio of the servers' CPU time per call.
 std::string ServerTimeRatio(const Ratio& ratio) {
   if (ratio.subject.server_cpu_us == 0 || ratio.base.server_cpu_us == 0) return "-";
   return absl::StrFormat("%.2f", ratio.subject.server_cpu_us / ratio.base.server_cpu_us);
@@ -82,14 +82,14 @@ std::string RatioLines(const Report& report) {
   }
   if (report.churn) {
     const auto& [without, with] = *report.churn;
-    add("processor time of an expiring key", "a key without an expiry",
+    add("CPU time of an expiring key", "a key without an expiry",
         with.cpu_us_per_key / without.cpu_us_per_key);
     add("p99 of Puts beside expiring keys", "beside keys without an expiry",
         with.put_p99_ms / without.put_p99_ms);
   }
   if (report.pair_churn) {
     const auto& [without, with] = *report.pair_churn;
-    add("processor time of an expiring key at a pair", "a key without an expiry",
+    add("CPU time of an expiring key in a pair", "a key without an expiry",
         with.cpu_us_per_key / without.cpu_us_per_key);
   }
   return text;
@@ -110,7 +110,7 @@ std::string ThroughputLines(const Report& report) {
     }
   }
   return text +
-         "client us, servers us: processor time per call, with the replication after the round; 0: not "
+         "client us, servers us: CPU time per call, with the replication after the round; 0: not "
          "measured\n"
          "level ms: the longest time until the replicas had converged after a round\n";
 }
@@ -140,7 +140,7 @@ std::string CatchUpLines(const CatchUpResult& c) {
                         c.live_keys_per_second);
   absl::StrAppendFormat(&text, "  without live Puts                          %.0f keys/s\n",
                         c.keys_per_second);
-  absl::StrAppendFormat(&text, "  its processor time at all nodes            %.1f s\n", c.cpu_seconds);
+  absl::StrAppendFormat(&text, "  its CPU time on all nodes                  %.1f s\n", c.cpu_seconds);
   absl::StrAppendFormat(&text, "  the same keys to an empty node             %.0f keys/s\n",
                         c.copy_keys_per_second);
   if (c.redis) {

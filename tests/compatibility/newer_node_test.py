@@ -62,7 +62,7 @@ class NewerNodeTest(ServerTest):
             self.assertIsInstance(client.call("INCR", "id"), int)
             self.assertNotEqual(other.roles().primary, other.id)
             time.sleep(0.1)
-        self.assertNotIn(f"has the primary {other.id}", other.log().partition("cannot work with")[2])
+        self.assertNotIn(f" primary={other.id} ", other.log().partition("cannot work with")[2])
 
     def test_they_pair_in_both_roles(self):
         witness = self.start_witness()
@@ -116,7 +116,7 @@ class NewerNodeTest(ServerTest):
                 self.assert_only_primary(primary, other)
                 self.assertRegex(a.cli("health", exit_codes=VERDICTS[1:]), "too new: .*; upgrade this node")
                 self.assertIn("Run the same release", a.cli("-o", "json", "health", exit_codes=VERDICTS[1:]))
-                with self.assertRaisesRegex(AssertionError, "still answers"):
+                with self.assertRaisesRegex(AssertionError, "still responds"):
                     other.cli("hand-over", "--force", other.id, "--yes")
                 send_news(b, "")
                 self.assertIs(wait_until_in_sync(a, b), primary)
@@ -133,7 +133,7 @@ class NewerNodeTest(ServerTest):
             self.assertNotIn("code", witness.post(KV + "Put", key=key, value=distant,
                                                   condition={"version": found["version"]}))
             a.start()
-            wait_for("the refusal", lambda: re.search("may not serve clients.*incompatible release", a.log()))
+            wait_for("the refusal", lambda: re.search("cannot serve clients.*incompatible release", a.log()))
             self.assertIn("a record from an incompatible release", a.cli("health", exit_codes=VERDICTS[1:]))
             self.assertEqual(witness.post(KV + "Get", key=key)["value"], distant)
             a.cli("hand-over", "--force", "A", "--yes")

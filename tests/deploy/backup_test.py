@@ -46,28 +46,29 @@ class BackupTest(unittest.TestCase):
         room_bytes = int(re.search(r'"needed_bytes": ?"?(\d+)', status)[1])
         free_bytes = int(self.at("A", "df -B1 --output=avail /disk").split()[-1])
         self.at("A", f"fallocate -l {free_bytes - room_bytes - 10 * MIB} /disk/other")
-        self.pair.await_health("B", "^Served and safe.*however, the next backup of A may not fit")
+        self.pair.await_health("B", "^Healthy.*however, the next backup of A may not fit")
         self.assert_failing_backup("A", "the backup does not fit")
         self.assertEqual(self.backups("A"), [*earlier, "FAILED"])
-        self.pair.await_health("A", "(?s)needs attention: the latest backup of A has failed.*enlarge")
+        self.pair.await_health("A", "(?s)Needs attention: the latest backup of A has failed.*enlarge")
         self.at("A", "lamppost put order:2 paid && rm /disk/other && systemctl start lamppost-backup")
         self.pair.await_safety()
 
         self.pair.host("B").write("/etc/lamppost/backup.env",
                                   "LAMPPOST_BACKUP_COMMAND=tail -f >/dev/null\nLAMPPOST_BACKUP_COMMAND_TIMEOUT=2s\n")
-        self.assert_failing_backup("B", "has not ended within 2s")
+        self.assert_failing_backup("B", "did not finish within 2s")
         self.pair.await_health("A", "the latest backup of B has failed")
 
     def test_outdated_node_takes_no_backup(self):
         pair = self.pair
         self.at("B", "systemctl stop lamppost-kv@B")
-        self.pair.await_health("A", "A serves, and nothing is lost")
+        self.pair.await_health("A", "A is the primary, and no acknowledged write is lost")
         self.at("A", "lamppost put order:2 paid && systemctl stop lamppost-kv@A")
         self.at("B", "systemctl start --no-block lamppost-kv@B")
-        self.pair.await_health("B", "the witness has let A serve alone")
+        self.pair.await_health("B", "the witness has allowed A to run without a replica")
         refusal = self.at("B", f"! lamppost --timeout 5s snapshot rotate {BACKUPS} && rm {BACKUPS}/FAILED")
-        self.assertIn("it lacks acknowledged writes", refusal)
-        self.assertIn("may be all that is left", self.at("B", "lamppost snapshot save --as-is /root/left.snapshot"))
+        self.assertIn("it is missing acknowledged writes", refusal)
+        self.assertIn("may be the last copy of the data",
+                      self.at("B", "lamppost snapshot save --as-is /root/left.snapshot"))
 
         self.at("A", "systemctl start lamppost-kv@A")
         pair.await_safety()
@@ -80,12 +81,12 @@ class BackupTest(unittest.TestCase):
     def test_deleted_files_are_recovered_as_the_page_says(self):
         pair = self.pair
         self.at("A", "rm -r /var/lib/lamppost/kv-A")
-        self.pair.await_health("B", "^Served, but not safe: A has no copy on its disk.*B serves")
-        self.assertIn("Served and safe", pair.follow("One node has lost files"))
+        self.pair.await_health("B", "^Degraded: A has no copy on its disk.*B is the primary")
+        self.assertIn("Healthy", pair.follow("One node has lost files"))
         for node in NODES:
             self.at(node, f"rm /var/lib/lamppost/kv-{node}/*")
-        self.pair.await_health("A", "^Not served: A and B have no copy on their disks")
-        self.assertIn("Served and safe", pair.follow("Both nodes have lost files"))
+        self.pair.await_health("A", "^Unavailable: A and B have no copy on their disks")
+        self.assertIn("Healthy", pair.follow("Both nodes have lost files"))
         self.assertEqual(self.at("B", "lamppost get order:1"), "paid\n")
 
 

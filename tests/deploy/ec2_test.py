@@ -430,7 +430,7 @@ class UserDataTest(HostsTestCase):
     def test_stack_fails_if_its_witness_does_not_answer(self):
         stack, instances = self.boot_with_witness()
         for node, error in zip("AB", self.run_user_data_at_once(stack, instances)):
-            self.assertIn("does not answer", str(error))
+            self.assertIn("does not respond", str(error))
             self.assertIn("failed in await_witness", self.signals[f"kv-{node}"])
 
     def test_package_with_a_wrong_checksum_is_not_installed(self):

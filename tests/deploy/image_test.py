@@ -311,7 +311,7 @@ class InPlaceOfRedisTest(ContainerTest):
         ):
             with self.subTest(command):
                 container = self.project.add(f"redis{number}", command=command)
-                self.assert_refuses(container, "write instead", *NODE, *PASSWORD, VOLUME)
+                self.assert_refuses(container, "use these settings instead", *NODE, *PASSWORD, VOLUME)
                 self.assertNotIn("hunter2", container.log())
 
     def test_refuses_a_volume_at_the_path_of_redis(self):
@@ -319,7 +319,7 @@ class InPlaceOfRedisTest(ContainerTest):
 
     def test_refuses_settings_that_would_defeat_the_password(self):
         for variables, text in [
-            (PASSWORD | {"LAMPPOST_KV_PEERS": "b:8000"}, "peers need a common secret"),
+            (PASSWORD | {"LAMPPOST_KV_PEERS": "b:8000"}, "peers need a shared secret"),
             (PASSWORD | {"LAMPPOST_KV_ACCESS_FILE": "/access"}, "remove the password"),
             (PASSWORD | INSECURE, "--insecure"),
             ({"LAMPPOST_REDIS_PASSWORD_FILE": "/missing"}, "mount a readable file at /missing"),

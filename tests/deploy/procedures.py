@@ -32,22 +32,22 @@ def invitations_in(output):
 
 
 def perform(cluster, block, nodes="ABC", witness=""):
-    """Runs the lines below each comment such as "# at A", "# at A, B and W" or "# at each host" there.
+    """Runs the lines below each comment such as "# on A", "# on A, B and W" or "# on each host" there.
 
     Returns their output. `cluster.host(node)` is the host of each of the nodes. `witness` names a further host, which
     "each host" does not include. If an earlier `lamppost setup` of the block has printed a command, that command gets
     its secret typed in, and a question gets the answer yes. "the new A" is a further host, too. A variable that the
     lines have not set is an error, because the reader's shell lacks it, too.
     """
-    named = [*nodes, *witness, *(["the new A"] if "# at the new A" in block else [])]
-    parts = re.split(r"(?m)^# at (.+)\n", with_addresses(cluster, block, named))
+    named = [*nodes, *witness, *(["the new A"] if "# on the new A" in block else [])]
+    parts = re.split(r"(?m)^# on (.+)\n", with_addresses(cluster, block, named))
     assert parts[0] == "", parts[0]
     output = ""
     for place, lines in zip(parts[1::2], parts[2::2]):
         for node in nodes if place == "each host" else re.split(", | and ", place):
             script = f"set -eu\n{lines}"
             if re.search(r"(?m)^lamppost (restore|setup .*--(replace|restore))", lines):
-                output += cluster.host(node).converse(script, "Type yes to go on: ", "yes")
+                output += cluster.host(node).converse(script, "Type yes to continue: ", "yes")
                 continue
             if forced := re.search(r"(?m)^lamppost hand-over --force (\w+)$", lines):
                 output += cluster.host(node).converse(script, "surviving node to continue: ", forced[1])

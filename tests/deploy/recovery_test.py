@@ -135,19 +135,18 @@ class RecoveryTest(unittest.TestCase):
     def test_new_host_at_a_new_address_takes_over(self):
         site, application = self.site, self.application
         self.at("B", "echo LAMPPOST_KV_REDIS_MAXMEMORY=50MiB >>/etc/lamppost/kv-B.env; systemctl restart lamppost-kv@B")
-        self.assertIn("needs attention: clients would notice a fail-over, because B has --redis-maxmemory",
+        self.assertIn("Needs attention: clients would notice a failover, because B has --redis-maxmemory",
                       self.at("A", "lamppost health --wait 1m"))
         replace = "lamppost setup --replace A=10.0.0.4 --yes"
         with self.assert_encrypted_traffic(), application.writing():
-            self.assertIn("A answers at", self.at("B", f"! {replace}"))
+            self.assertIn("A responds at", self.at("B", f"! {replace}"))
             application.await_writes()
             old = site.host("A")
             old.power_off()
-            hosts.wait_for("B to serve alone", lambda: "B serves, and nothing is lost" in site.host("B").ask(
-                "lamppost health"))
+            site.await_health("B", "B is the primary, and no acknowledged write is lost")
             self.interrupt("B", replace, "systemctl", "enable")
             output = site.follow("Replace a host")
-            self.assertIn("Served and safe", output)
+            self.assertIn("Healthy", output)
             application.configure(output, site.host("B"))
             old.boot()
             hosts.wait_for("the old A to know", lambda: "A was removed" in old.ask("lamppost health"))
@@ -165,7 +164,7 @@ class RecoveryTest(unittest.TestCase):
         before = self.at("A", state)
         replace = with_addresses(site, "lamppost setup --replace W=10.0.0.4", ["the new A"])
 
-        # B drops out between the plan and the restart, while setup reads a pipe. It still answers root.
+        # B drops out between the plan and the restart, while setup reads a pipe. It still responds root.
         self.at("A", "mkfifo /etc/lamppost/backup.env")
         with concurrent.futures.ThreadPoolExecutor() as pool:
             refusal = pool.submit(site.host("A").run, f"! {replace}", 3 * LIMIT_S)
@@ -173,13 +172,13 @@ class RecoveryTest(unittest.TestCase):
                 site.host("A").network(["nft", "add table inet cut; add chain inet cut out { type filter hook output "
                                         f"priority 0; }}; add rule inet cut out ip daddr {site.host('B').address} "
                                         "meta skuid != 0 drop"])
-                site.await_health("A", "A serves, .*nothing is lost")
-            self.assertRegex(refusal.result(), "cannot restart A.*A goes on with its former settings")
+                site.await_health("A", "A is the primary, .*no acknowledged write is lost")
+            self.assertRegex(refusal.result(), "cannot restart A.*A keeps running with its former settings")
         self.at("A", "rm /etc/lamppost/backup.env")
 
         site.host("W").power_off()
         self.assertRegex(self.at("A", f"! {replace}"), "(?s)the service stops.*wait until.*--yes. Nothing was changed")
-        self.assertIn("Nothing was changed", site.host("A").converse(f"! {replace}", "Type yes to go on: ", "no"))
+        self.assertIn("Nothing was changed", site.host("A").converse(f"! {replace}", "Type yes to continue: ", "no"))
         self.assertEqual(self.at("A", state), before)
         application.write()
         self.assertEqual(application.acknowledged, 1)
@@ -192,7 +191,7 @@ class RecoveryTest(unittest.TestCase):
         self.at("W", "dpkg -i lamppost_*.deb")
         for node in "WB":
             site.host(node).run("echo {1} | {0}".format(*invitations[node]))
-        self.assertIn("Served and safe", self.at("A", "lamppost health --wait 1m"))
+        self.assertIn("Healthy", self.at("A", "lamppost health --wait 1m"))
         self.assertEqual(application.count_orders(1), "1")
 
     def test_copy_elsewhere_restores_two_lost_nodes(self):
@@ -208,7 +207,8 @@ class RecoveryTest(unittest.TestCase):
             application.write()
             site.replace("B")
             old = site.host("A")
-            hosts.wait_for("A to serve alone", lambda: "A serves, and nothing is lost" in old.ask("lamppost health"))
+            hosts.wait_for("A to run without a replica",
+                           lambda: "A is the primary, and no acknowledged write is lost" in old.ask("lamppost health"))
             old.run("systemctl disable lamppost-kv@A")  # A boot would wait until the node serves.
             old.power_off()
             site.names["A"] = "lp-spare"
@@ -218,15 +218,15 @@ class RecoveryTest(unittest.TestCase):
             for program, word in ("chown", "restoring"), ("systemctl", "enable"):
                 self.interrupt("A", re.search(r"lamppost setup .*--restore.*", block)[0] + " --yes", program, word)
             output = site.follow_with_sentinel("Restore on new hosts")
-            self.assertRegex(output, f"(?s)is from .* UTC, and has {saved} keys.*give out an id again")
+            self.assertRegex(output, f"(?s)is from .* UTC, and has {saved} keys.*issue an id again")
             application.configure(output, site.host("A"))
             self.assertEqual(application.count_orders(saved + 1), str(saved))
         # With the new secret, only the witness still talks to the old host.
         old.boot()
         old.run("systemctl start --no-block lamppost-kv@A")
-        hosts.wait_for("the old A to know", lambda: "Not served: A has the data from" in old.ask("lamppost health"))
-        self.at("W", site.await_health("A", "'(sed .*?)' at the witness")[1])
-        site.await_health("A", "^Served and safe")
+        hosts.wait_for("the old A to know", lambda: "Unavailable: A has the data from" in old.ask("lamppost health"))
+        self.at("W", site.await_health("A", "'(sed .*?)' on the witness")[1])
+        site.await_health("A", "^Healthy")
 
     def test_interrupted_restore_keeps_the_data_and_the_users(self):
         site, application = self.site, self.application
@@ -242,7 +242,7 @@ class RecoveryTest(unittest.TestCase):
         site.password = application.settings["password"]
         for node, verdict in ("A", "needs 'lamppost restore --join'"), ("B", "has the data from before a restore"):
             host = site.host(node)
-            hosts.wait_for(verdict, lambda: re.search(f"^Not served: .*{verdict}", host.ask("lamppost health")))
+            hosts.wait_for(verdict, lambda: re.search(f"^Unavailable: .*{verdict}", host.ask("lamppost health")))
             hosts.wait_for("a refusal", lambda: "LOADING" in str(site.redis(node, "GET order:1")))
         self.interrupt("B", "lamppost restore --join --yes", "systemctl", "enable")
         for _ in range(2):
@@ -260,7 +260,7 @@ class RecoveryTest(unittest.TestCase):
         self.assertRegex(application.host.ask(ping), "DENIED .*rediss://.*--redis-plain-text-from")
         commands = "".join(blocks_of("pair/connect", "Sentinel") + blocks_of("pair/connect", "A plain client"))
         output = site.perform(commands.replace("172.17.0.0/16", application.host.address))
-        self.assertRegex(output, "(?s)needs attention.*--redis-plain-text-from.*Served and safe[^\n]*\n$")
+        self.assertRegex(output, "(?s)Needs attention.*--redis-plain-text-from.*Healthy[^\n]*\n$")
         self.assertEqual(application.host.ask(ping), "PONG\n")
 
 

@@ -1,4 +1,4 @@
-"""Runs `lamppost setup` on fresh hosts, as README.md and docs/pair/set-up.md show it."""
+"""Runs `lamppost setup` on fresh hosts, as docs/pair/set-up.md shows it."""
 
 import json
 import os
@@ -10,9 +10,10 @@ import hosts
 from procedures import blocks_of, invitations_in, perform, with_addresses
 from two_hosts_test import NODES, TwoHosts, without_witness
 
-(COMMANDS,) = blocks_of("../README", "Production")
+PAGE = pathlib.Path(os.environ["LAMPPOST_TOP"], "docs/pair/set-up.md").read_text(encoding="utf-8")
+COMMANDS, SHOWN_OUTPUT = re.findall(r"(?ms)^```\w+\n(.*?)^```", PAGE)[:2]
 SETUP = "lamppost setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379"
-PROTECTED = r"Served and safe: .*the witness lets either go on alone.*\n$"
+PROTECTED = r"Healthy: .*automatic failover is ready.*\n$"
 # Prints all that setup can change.
 STATE = """find /etc/lamppost /etc/systemd/system -ls; ls /var/lib/lamppost
     systemctl show -p MainPID -p ActiveState 'lamppost*' | sort"""
@@ -39,16 +40,13 @@ class ProtectedPairTest(SetupTestCase):
     def setUp(self):
         self.pair.await_safety()
 
-    def test_commands_of_the_readme_give_a_protected_pair(self):
+    def test_first_commands_of_the_page_give_a_protected_pair(self):
         self.assertRegex(self.output, PROTECTED)
         for count, node in enumerate(NODES, 1):
             self.assertEqual(self.at(node, f"redis-cli --no-auth-warning -u {self.url} INCR orders"), f"{count}\n")
 
-    def test_page_begins_with_these_commands_and_their_output(self):
-        page = pathlib.Path(os.environ["LAMPPOST_TOP"], "docs/pair/set-up.md").read_text(encoding="utf-8")
-        commands, shown = re.findall(r"(?ms)^```\w+\n(.*?)^```", page)[:2]
-        self.assertEqual(commands, COMMANDS)
-        self.assertRegex(self.output, re.escape(with_addresses(self.pair, shown, "ABW")).replace("…", r"\S+"))
+    def test_page_shows_the_output_of_these_commands(self):
+        self.assertRegex(self.output, re.escape(with_addresses(self.pair, SHOWN_OUTPUT, "ABW")).replace("…", r"\S+"))
 
     def test_all_ports_need_tls_or_a_password(self):
         for node in "ABW":
@@ -65,7 +63,8 @@ class ProtectedPairTest(SetupTestCase):
     def test_health_waits_for_the_first_start_since_the_boot(self):
         self.at("B", "systemctl stop lamppost-kv@B && rm -r /run/lamppost/keys-B")
         for command in "health", "status":
-            hosts.wait_for("A's verdict", lambda: "B is down or cut off; A serves" in self.at("B", f"! lamppost {command}"))
+            hosts.wait_for("A's verdict", lambda: "B is down or unreachable; A is the primary" in
+                           self.at("B", f"! lamppost {command}"))
         start = "sleep 2 && systemctl start --no-block lamppost-kv@B"
         self.assertRegex(self.at("B", f"({start}) & lamppost health --wait 100s"), PROTECTED)
 
@@ -75,7 +74,7 @@ class ProtectedPairTest(SetupTestCase):
 
     def test_witness_gives_no_verdict(self):
         self.assertRegex(self.at("W", "lamppost health --wait 1h; echo $?"),
-                         r"^No verdict: .*ask a node\.\nRun 'lamppost health' at .*\n3\n$")
+                         r"^No verdict: .*ask a node instead\.\nRun 'lamppost health' on .*\n3\n$")
 
     def test_lost_password_is_replaced(self):
         self.addCleanup(self.pair.await_everywhere, "PING", "PONG")  # Last, because the primary checks all passwords.
@@ -130,7 +129,7 @@ class ProtectedPairTest(SetupTestCase):
 
     def test_only_member_gets_a_new_peer(self):
         self.at("A", "apt-get purge -y lamppost")
-        self.pair.await_health("B", "B serves, and nothing is lost")
+        self.pair.await_health("B", "B is the primary, and no acknowledged write is lost")
         self.at("B", "lamppost member remove A --yes")
         self.pair.await_health("B", "there is only one")
         (block,) = blocks_of("pair/*", "Replace a host")
@@ -149,7 +148,7 @@ class ProtectedPairTest(SetupTestCase):
         self.assertRegex(pair.perform(block), PROTECTED)
 
         pair.replace("W")
-        self.assertRegex(pair.perform(block.replace("# at A", "# at W").replace("replace A", "replace W")), PROTECTED)
+        self.assertRegex(pair.perform(block.replace("# on A", "# on W").replace("replace A", "replace W")), PROTECTED)
         hosts.wait_for("the new witness's record", lambda: "A/" in self.at("W", "lamppost scan lamppost/witness/"))
         pair.await_safety()
         pair.host("B").power_off()
@@ -196,7 +195,7 @@ class FreshHostsTest(SetupTestCase):
         foreign = invitations_in(self.at("A", SETUP))
         self.at("A", "dpkg --purge lamppost && dpkg -i lamppost_*.deb")
         secret = invitations_in(self.at("A", SETUP))["B"][1]
-        self.assert_refused("B", f"echo {foreign['B'][1]} | {SETUP} --join", "no other node answers with this secret")
+        self.assert_refused("B", f"echo {foreign['B'][1]} | {SETUP} --join", "no other node responds with this secret")
         self.assert_refused("B", f"echo {secret[:-1]} | {SETUP} --join", "incomplete")
         self.assert_refused("B", f"echo {secret} | {without_witness(SETUP)} --join", "was printed for")
         for typo in SETUP.replace("6379", "6380"), SETUP.replace("10.0.0.3", "w.invalid"):
@@ -239,7 +238,7 @@ class FreshHostsTest(SetupTestCase):
     def test_three_nodes_without_redis(self):
         (block,) = blocks_of("reference/cluster", "Three nodes without Redis")
         output = perform(self.pair, block)
-        self.assertIn("Served and safe: A, B and C", output)
+        self.assertIn("Healthy: A, B and C", output)
         token, authority = re.search(r"(lpt_.+)\n.*\n  (.+)", output).groups()
         application = f"LAMPPOST_TOKEN={token} lamppost --tls-ca {authority} --node https://10.0.0.3:8000"
         self.at("A", f"{application} put x 10 --replicas 3 && ! {application} snapshot save /root/all")

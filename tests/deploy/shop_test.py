@@ -53,7 +53,7 @@ class ShopTest(unittest.TestCase):
         self.open(a + "/add/Assam", b"")
         self.assertRegex(self.open(b), "(?s)Hello, Ada.*Assam: 1 in the cart")
 
-        self.type("a", "Node A is killed.")
+        self.type("a", "Node A has been killed.")
         self.assertIn("cannot reach its Redis", self.open(a))
         self.wait_until_in_sync("B", "B")
         self.wait_for_text("Assam: 1 in the cart", b)
@@ -63,12 +63,12 @@ class ShopTest(unittest.TestCase):
         self.wait_until_in_sync("A,B", "A", "B")
         self.wait_for_text("1 Assam, shipped by host B", a)
 
-        self.type("cut", "The link is cut.")
+        self.type("cut", "The nodes are partitioned.")
         for node, site in ("A", a), ("B", b):
             self.wait_until_in_sync(node, node)
             self.wait_for_text("Hello", site)
             self.assertIn("Sencha: 1 in the cart", self.open(site + "/add/Sencha", b""))
-        self.type("cut", "The link is back.")
+        self.type("cut", "The partition has healed.")
         self.wait_until_in_sync("A,B", "A", "B")
         self.wait_for_text("Sencha: 2 in the cart", a, b)
 
@@ -84,20 +84,20 @@ class ShopTest(unittest.TestCase):
         self.open(a + "/add/Assam", b"")
         serving, refusing = (a, b) if "lamppost_primary:A" in self.info("A") else (b, a)
 
-        self.type("cut", "The link is cut.")
+        self.type("cut", "The nodes are partitioned.")
         self.wait_for_text("cannot reach its Redis", refusing)
         self.wait_for_text("Assam: 1 in the cart", serving)
         self.open(serving + "/order", b"")
         self.assertIn("cannot reach its Redis", self.open(refusing + "/order", b""))
-        self.type("cut", "The link is back.")
+        self.type("cut", "The partition has healed.")
         self.wait_until_in_sync("A,B", "A", "B")
         self.wait_for_text("1 Assam, shipped", a, b)
         self.assertEqual(self.open(refusing).count("<li>"), 1)
 
         wait_for("protection", lambda: "lamppost_witness_protected:1" in self.info("A"))
-        self.type("w", "Node W is killed.")
+        self.type("w", "Node W has been killed.")
         self.assertIn("Sencha: 1 in the cart", self.open(b + "/add/Sencha", b""))
-        self.type("b", "Node B is killed.")
+        self.type("b", "Node B has been killed.")
         self.wait_for_text("cannot reach its Redis", a)
         self.type("w", "Node W has started.")
         self.wait_for_text("Sencha: 1 in the cart", a)

@@ -53,7 +53,7 @@ class TwoHosts:
         self._bring_package(self.host(node))
 
     def perform(self, block):
-        block = block.replace("# at A\n", f"# at A\nexport REDISCLI_AUTH={shlex.quote(OLD_PASSWORD)}\n")
+        block = block.replace("# on A\n", f"# on A\nexport REDISCLI_AUTH={shlex.quote(OLD_PASSWORD)}\n")
         return perform(self, block if self.witness else without_witness(block), NODES, self.witness)
 
     def follow(self, section):
@@ -119,7 +119,7 @@ class TwoHostsTest(unittest.TestCase):
             host.run("cp /etc/lamppost/access /root/access")
             self.addCleanup(host.run, "cat /root/access >/etc/lamppost/access")
         self.assertIn("NOPERM", pair.redis("B", "SLOWLOG RESET")[0])
-        pair.follow("Allow the operator's commands")
+        pair.follow("Allow administrative commands")
         pair.await_everywhere("SLOWLOG RESET", "OK")
 
     def test_changed_option_applies(self):
@@ -130,7 +130,7 @@ class TwoHostsTest(unittest.TestCase):
     def test_backups_of_redis_fail_as_the_page_warns(self):
         self.assertRegex(self.pair.redis("A", "BGSAVE")[0], "^ERR")
         with self.assertRaisesRegex(AssertionError, "ERR"):
-            self.pair.perform("# at A\ntimeout 30 redis-cli --rdb /root/dump.rdb\n")
+            self.pair.perform("# on A\ntimeout 30 redis-cli --rdb /root/dump.rdb\n")
 
     def test_both_hosts_see_one_redis(self):
         self.assertEqual([self.pair.redis(node, f"SET lock {node} NX") for node in NODES], [["OK"], [""]])

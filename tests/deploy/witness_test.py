@@ -55,7 +55,7 @@ class WitnessTest(unittest.TestCase):
         pair = self.pair
         for count, (lost, other) in enumerate(["AB", "BA", "WA"], 1):
             pair.await_safety()
-            self.assertRegex(pair.follow("Check its health"), "Served and safe: .*the witness lets either go on alone")
+            self.assertRegex(pair.follow("Check its health"), "Healthy: .*automatic failover is ready")
             self.assertEqual(pair.redis(other, "INCR orders"), [str(count)])
             pair.host(lost).power_off()
             try:
@@ -97,13 +97,13 @@ class WitnessTest(unittest.TestCase):
             pair.host(node).copy_in(f"{pair.host('A').directory}{path}", path)
         pair.perform(add)
         advice = pair.await_health("A", "A, B and the witness still trust an old secret.*\n(.*'sed .*)")[1]
-        for_nodes, for_witness = (re.search(f"'(sed [^']*)' at {at}", advice)[1] for at in ("A and B", "the witness"))
+        for_nodes, for_witness = (re.search(f"'(sed [^']*)' on {at}", advice)[1] for at in ("A and B", "the witness"))
         for node, command, verdict in (("A", for_nodes, "B and the witness still trust an old secret"),
                                        ("B", for_nodes, "the witness still trusts an old secret"),
-                                       ("W", for_witness, "^Served and safe")):
+                                       ("W", for_witness, "^Healthy")):
             pair.host(node).run(command)
             for asked in NODES:
-                pair.await_health(asked, verdict if node == "W" else f"needs attention: {verdict}")
+                pair.await_health(asked, verdict if node == "W" else f"Needs attention: {verdict}")
         pair.follow("A host trusts an old secret")
         self.assertEqual(pair.host("B").run("grep -c BEGIN /etc/lamppost/ca.crt"), "1\n")
 
@@ -114,15 +114,15 @@ class WitnessTest(unittest.TestCase):
         witness.run("lamppost secret new | lamppost secret witness - >/etc/lamppost/secret")
         pair.await_health("A", "the witness .* (fails the TLS handshake|denies access)")
         witness.run(join)
-        witness.run(pair.await_health("A", "'(sed .*?)' at the witness")[1])
-        pair.await_health("A", "^Served and safe")
+        witness.run(pair.await_health("A", "'(sed .*?)' on the witness")[1])
+        pair.await_health("A", "^Healthy")
 
         witness.write("/etc/lamppost/secret", pair.host("A").run("cat /etc/lamppost/secret"))
         witness.run("systemctl restart lamppost-kv@W")
         pair.await_health("A", "the witness .* has the cluster's secret")
         witness.run(re.search("run '(.*?)', and then this command again", witness.run(f"! {join}"))[1])
         witness.run(join)
-        pair.await_health("A", "^Served and safe")
+        pair.await_health("A", "^Healthy")
 
     def test_slow_primary_hands_over_at_either_host(self):
         for node in NODES:
@@ -143,7 +143,7 @@ class WitnessTest(unittest.TestCase):
         pair.operate("Remove the witness")
         pair.await_everywhere("GET session:1", "alice")
         self.assertEqual([pair.pair_status(node).get("witness") for node in NODES], [None, None])
-        self.assertIn("the witness lets either go on alone", pair.follow("Add a witness"))
+        self.assertIn("automatic failover is ready", pair.follow("Add a witness"))
 
     def lose_b_and_the_witness(self):
         self.pair.host("W").run("systemctl stop lamppost-kv@W")
@@ -153,7 +153,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_forced_node_serves_until_its_peer_returns_empty(self):
         pair = self.pair
-        force, comeback = blocks_of("pair/*", "A node is gone for good")
+        force, comeback = blocks_of("pair/*", "A node is permanently lost")
         self.lose_b_and_the_witness()
         pair.perform(force)
         pair.await_reply("A", "SET forced 1", "OK")
@@ -170,7 +170,7 @@ class WitnessTest(unittest.TestCase):
 
     def test_empty_peer_waits_for_the_witness(self):
         self.lose_b_and_the_witness()
-        self.pair.perform(blocks_of("pair/*", "A node is gone for good")[1])
+        self.pair.perform(blocks_of("pair/*", "A node is permanently lost")[1])
         hosts.wait_for("A to ask for the witness", lambda: "loss" in self.pair.pair_status("A"), LIMIT_S)
         self.pair.host("W").run("systemctl start lamppost-kv@W")
         self.pair.await_everywhere("GET session:1", "alice")
@@ -202,7 +202,7 @@ class LostDisksTest(unittest.TestCase):
 
     def force_as_printed(self, node, reason):
         """Waits until the verdict at this node's host gives the reason. Returns what the force shows there."""
-        command = self.pair.await_health(node, f"(?s)^Not served: .*{reason}.*'(lamppost hand-over --force .)'")[1]
+        command = self.pair.await_health(node, f"(?s)^Unavailable: .*{reason}.*'(lamppost hand-over --force .)'")[1]
         return self.pair.host(node).converse(command, "surviving node to continue: ", command[-1])
 
     def test_force_works_beside_the_empty_node_while_the_witness_is_lost(self):
@@ -227,7 +227,7 @@ class LostDisksTest(unittest.TestCase):
         hosts.wait_for("the copy to begin", lambda: is_copying(pair.status("B")), LIMIT_S)
         pair.host("A").run("systemctl stop lamppost-kv@A")
         # At the host whose node is down, the command has to find the other one.
-        self.assertIn("only a part of the data", self.force_as_printed("A", "A is down"))
+        self.assertIn("incomplete data", self.force_as_printed("A", "A is down"))
         pair.await_reply("B", "SET forced 1", "OK")
         pair.host("A").network("tc qdisc delete dev host0 root".split())
         self.empty_disks("A")
@@ -239,7 +239,7 @@ class LostDisksTest(unittest.TestCase):
         pair.host("A").run("systemctl start lamppost-backup")
         self.empty_disks(*NODES)
         for node in NODES:
-            pair.await_health(node, "^Not served: both nodes have lost their stores")
+            pair.await_health(node, "^Unavailable: both nodes have lost their stores")
             pair.await_refusal(node)
         pair.follow("Restore a backup")
         pair.await_everywhere("GET session:1", "alice")

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures the console on seven nodes that take 10,000 writes a second.
+"""Measures the console on seven nodes that take 10,000 writes per second.
 
 usage: console_load.py cost PAIRS | page MINUTES
-  cost  compares the nodes' processor time for a write with an open page and without a console, in alternating rounds
+  cost  compares the nodes' CPU time for a write with an open page and without a console, in alternating rounds
   page  keeps the page open, and prints its longest frame and its memory every minute
 Run it from the top of the repository. tests/support/nodes.py says how to name the programs.
 """
@@ -66,7 +66,7 @@ class Load(threading.Thread):
 
 
 def stat_of(process):
-    """Returns the processor time in seconds, and the resident memory in MB."""
+    """Returns the CPU time in seconds, and the resident memory in MB."""
     with open(f"/proc/{process.pid}/stat") as file:
         fields = file.read().split()
     return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK"), int(fields[23]) * os.sysconf(
@@ -75,7 +75,7 @@ def stat_of(process):
 
 
 def measure(cluster, load, seconds):
-    """Returns the writes a second, and the microseconds of all nodes for a write."""
+    """Returns the writes per second, and the microseconds of all nodes for a write."""
 
     def used_s():
         return sum(stat_of(node.process)[0] for node in cluster.nodes.values())
@@ -89,7 +89,7 @@ def measure(cluster, load, seconds):
 def open_page(cluster, browser):
     console, address = cluster.start_console()
     page = Page(browser, address)
-    Reader(page).sees("#headline", "^Served and safe")
+    Reader(page).sees("#headline", "^Healthy")
     return console, page
 
 

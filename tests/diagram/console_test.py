@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import unittest
@@ -22,6 +23,7 @@ from tests.support.servers import RedisNode, make_primary  # noqa: E402
 MARKUP = "<img src=x onerror=a()>"
 PATIENT = "--failover-timeout", "5s", "--drain-timeout", "8s"  # Leaves a slow machine time for a write after a cut.
 ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
+TIMES = "[...document.querySelectorAll('.event > text:first-of-type')].map(text => text.textContent)"
 
 
 class WithConsole(unittest.TestCase):
@@ -31,7 +33,9 @@ class WithConsole(unittest.TestCase):
         self.console, address = self.cluster.start_console(*console_flags)
         reader = Reader(Page(self.browser, address))
         self.addCleanup(reader.check_log)
-        reader.sees("#headline", "^Served and safe")
+        reader.sees("#headline", "^Healthy")
+        if reader.page.value("document.body.classList.contains('timeline')"):
+            reader.sees("#drawings svg")  # The trace has started.
         return reader
 
     def load(self, node, pairs):
@@ -49,30 +53,30 @@ class OverviewTest(WithConsole):
         self.load("A", [("x", "1")])
         reader.sees("#chart-requests strong", "[1-9]")
         self.cluster.nodes["B"].kill()
-        reader.sees("#headline", "^Served, but not safe B is down or cut off; A serves. Start B again")
+        reader.sees("#headline", "^Degraded B is down or unreachable; A is serving. Restart B")
         reader.sees("#member-A", "in sync")
         reader.sees("#member-B", "unreachable")
         reader.sees("#events", r"\d\d:\d\d:\d\dApeer B is unreachable.*Bthe node has started")
         reader.look("killed")
         self.cluster.nodes["B"].start()
-        reader.sees("#headline", "^Served and safe")
+        reader.sees("#headline", "^Healthy")
         reader.sees("#events", "peer B is back")
 
     def test_tells_a_cut_link_from_a_full_disk(self):
         reader = self.open()
         reader.click("#view-Overview")
         self.cluster.run("fault", "cut", "A", "C")
-        reader.sees("#headline", "^Served, but not safe A and C do not reach each other.*fault clear")
+        reader.sees("#headline", "^Degraded a network partition separates A and C.*fault clear")
         reader.sees("#member-B", "in sync")
         reader.look("cut")
         self.cluster.run("fault", "cut", "B", "C")
-        reader.sees("#members", "serves cut off from A and B")
-        reader.sees("#headline", "C is cut off from A and B")
+        reader.sees("#members", "serving partitioned from A and B")
+        reader.sees("#headline", "a network partition separates C from A and B")
         self.cluster.run("fault", "clear")
         self.cluster.nodes["B"].stop()
         self.cluster.nodes["B"].options += ["--disk-reserve-bytes", shutil.disk_usage(self.cluster.work).free // 2]
         self.cluster.nodes["B"].start()
-        reader.sees("#headline", "^Served and safe .*however, the disk of B is nearly full .* Enlarge")
+        reader.sees("#headline", "^Healthy .*however, the disk of B is nearly full .* Enlarge")
         reader.sees("#member-B", "⚠")
         reader.look("disk")
 
@@ -83,7 +87,7 @@ class OverviewTest(WithConsole):
         reader.page.wait_until(
             "B is never behind",
             lambda: self.load("A", [("x", "1")]) or reader.sees("#headline"),
-            lambda text: text.startswith("Served, but not safe B is behind by"),
+            lambda text: text.startswith("Degraded B is behind by"),
             40,
         )
 
@@ -118,11 +122,12 @@ class WitnessTest(unittest.TestCase):
                          "scenario/visits = 1", "waits until B confirms", "asks the witness",
                          r"\d: is no longer the primary", r"\d: sends the error NO_PRIMARY .* to a client")
         self.assert_rows(reader, "B", r"\d: forwards a client's IncrementRequest scenario/visits to A",
-                         "receives push scenario/visits from A", "asks the witness", "the witness agrees",
+                         "receives push scenario/visits from A", "asks the witness", "the witness consents",
                          r"\(primary\) becomes the primary", "its result was scenario/visits = 1",
                          r"\(primary\) sends IncrementResponse scenario/visits to a client")
-        self.assertRegex(reader.sees("#drawings svg"), "hybrid clock")
-        self.assertNotIn("not time", reader.sees("#drawings svg"))
+        self.assertIn("Wall-clock time", reader.sees("#drawings svg"))
+        for time in reader.until(TIMES):
+            self.assertRegex(time, r"^\d\d:\d\d:\d\d\.\d{3}$")
         reader.sees(".tint-0 > .band")
         reader.sees(".tint-1 > .band")
 
@@ -132,7 +137,7 @@ class WitnessTest(unittest.TestCase):
         self.assert_rows(reader, "A", "is the primary")
         self.assert_rows(reader, "B", "is the replica of A")
         output = a.cli("scenario", "failover", "--draw", a.folder)
-        self.assertIn("B knows the request id, and repeats the first result: scenario/visits = 1", output)
+        self.assertIn("B recognizes the request id, and returns the first result: scenario/visits = 1", output)
         reader.sees("#node-B", "primary")
         reader.sees("#node-A", "replica")
         self.assert_rows(reader, "A", "sends DeleteResponse scenario/visits to a client")
@@ -143,10 +148,36 @@ class WitnessTest(unittest.TestCase):
         self.assert_failover_is_drawn(reader)
         self.assertEqual(a.cli("fault", "list"), "no faults\n")
         self.assertEqual(a.cli("scan", "scenario/"), "")
-        reader.save_diagram("failover")  # For docs/labs/failover.md.
         self.assert_failover_is_drawn(Reader(Page(self.browser, str(a.folder / "scenario-failover.html"))))
 
-    def test_shows_an_undo(self):
+    def test_the_timeline_follows_a_failover_while_its_reads_are_blocked(self):
+        a, _, _, reader = self.open(*PATIENT)
+        a.cli("put", "x", "1")
+        reader.sees("#headline.good")
+        reader.sees("#cell-B-x", "1")
+        reader.sees("#node-witness", "^witnessavailable")
+        reader.hold_requests("*/lamppost.kv.v1.KvService/Scan")
+        a.cli("put", "x", "2")
+        reader.sees("#data-outdated")
+        reader.click("#link-A-witness")
+        reader.click("#cut")
+        reader.sees("#link-A-witness.cut")
+        a.cli("fault", "cut", "A", "B")
+        reader.sees("#node-B", "primary$")
+        reader.sees("#node-A", "no primary")
+        reader.sees("#headline.warning", "^Degraded .*B is the primary")
+        reader.sees("#link-B-witness.whole")
+        reader.look("blocked")
+        reader.release_requests()
+        reader.click("#link-A-witness")
+        reader.click("#heal")
+        reader.sees("#link-A-witness.whole")
+        reader.click("#heal-all")
+        reader.sees("#headline.good")
+        reader.sees("#cell-B-x", "^2")
+        reader.until("!document.getElementById('data-outdated')")
+
+    def test_shows_a_rollback(self):
         a, b, _, reader = self.open(*PATIENT)
         self.assert_rows(reader, "A", "is the primary")
         a.cli("health", "--wait", "60s")
@@ -154,25 +185,25 @@ class WitnessTest(unittest.TestCase):
         self.assertIn("code", a.post("lamppost.kv.v1.KvService/Put", key="x", value={"text": "lost"}))
         self.assert_rows(reader, "B", "becomes the primary")
         a.cli("fault", "clear")
-        self.assert_rows(reader, "A", "x = lost", "undoes its unacknowledged writes of x")
+        self.assert_rows(reader, "A", "x = lost", "rolls back its unacknowledged writes of x")
         b.cli("health", "--wait", "60s")
         a.cli("put", "x", "kept")
         self.assert_rows(reader, "B", "waits until A confirms x = kept", "A has confirmed x = kept")
 
-    def test_says_who_serves_in_a_cut_and_has_a_row_for_the_witness(self):
+    def test_says_who_serves_in_a_partition_and_has_a_row_for_the_witness(self):
         a, b, witness, reader = self.open()
         reader.click("#view-Overview")
-        reader.sees("#headline.good", "^Served and safe A serves, B is in sync, and the witness")
-        reader.sees("#witness", f"{witness.address}answers lets either node go on alone")
+        reader.sees("#headline.good", "^Healthy A is the primary, B is in sync, and automatic failover is ready")
+        reader.sees("#witness", f"{witness.address}available either node may serve without its peer")
         reader.sees("#member-B", "primary A, epoch")
         reader.look("witness")
         b.cli("put", "x", "old")
 
         a.cli("fault", "cut", "A", "B")
-        reader.sees("#headline", "A and B do not reach each other; A serves, B waits, and nothing is lost")
-        reader.sees("#member-A .badge.good", "serves")
-        reader.sees("#member-B .badge.warning", "waits")
-        reader.sees("#witness", "lets only A serve alone")
+        reader.sees("#headline", "separates A and B; A is the primary, B is waiting, and no acknowledged write is lost")
+        reader.sees("#member-A .badge.good", "serving")
+        reader.sees("#member-B .badge.warning", "waiting")
+        reader.sees("#witness", "only A may serve without its peer")
         self.assertNotIn("--force", reader.sees("#headline"))
         self.assertEqual(reader.page.value("document.querySelectorAll('#members .bad, #findings').length"), 0)
         reader.look("witness-cut")
@@ -185,13 +216,53 @@ class WitnessTest(unittest.TestCase):
         reader.click("#view-Overview")
 
         a.cli("fault", "clear")
-        reader.sees("#headline", "^Served and safe")
+        reader.sees("#headline", "^Healthy")
         witness.kill()
-        reader.sees("#headline", "^Served, but not safe the witness .* does not answer")
+        reader.sees("#headline", "^Degraded the witness .* does not respond")
         reader.sees("#witness", "unavailable to A and B")
         b.kill()
-        reader.sees("#headline.bad", "^Not served B is down or cut off; A waits, because the witness is unavailable")
+        reader.sees("#headline.bad", "^Unavailable B is down or unreachable; A is waiting, because the witness is unavailable")
         reader.look("witness-lost")
+
+
+class SlowCallTest(WithConsole):
+    """No blocked call may delay the verdict, and old data must not look current."""
+
+    def test_each_view_follows_the_nodes_while_its_own_calls_are_blocked(self):
+        reader = self.open("AB")
+        for view, pattern in [("Timeline", "*/diagram"), ("Timeline", "*/trace"), ("Overview", "*/metrics"),
+                              ("Keys", "*/Scan"), ("Conflicts", "*/ListConflicts"), ("Functions", "*/ListFunctions")]:
+            reader.hold_requests(pattern)
+            reader.click(f"#view-{view}")
+            reader.sees("#slow:not([hidden])")
+            self.cluster.run("fault", "cut", "A", "B")
+            reader.sees("#headline", "^Degraded")
+            self.cluster.run("fault", "clear")
+            reader.release_requests()
+            reader.sees("#slow[hidden]")
+            reader.sees("#headline", "^Healthy")
+
+    def test_a_late_status_does_not_look_current(self):
+        reader = self.open()
+        reader.hold_requests("*/nodes/A/*/Status")
+        reader.sees("#node-A", "no response")
+        reader.sees("#headline.warning")
+        self.cluster.nodes["C"].kill()
+        reader.sees("#node-C", "no response")
+        reader.sees("#headline", "^Degraded")
+        reader.release_requests()
+        reader.sees("#node-A", "clock")
+
+    def test_a_console_that_hangs_gives_no_verdict(self):
+        reader = self.open("AB")
+        self.console.send_signal(signal.SIGSTOP)
+        reader.sees("#headline.warning", "^No verdict .* out of date")
+        reader.click("#view-Overview")
+        self.assertRegex(reader.sees("#headline"), "^No verdict")
+        reader.sees("main.outdated")
+        self.console.send_signal(signal.SIGCONT)
+        reader.sees("#headline.good", "^Healthy")
+        reader.sees("main:not(.outdated)")
 
 
 class KeysTest(WithConsole):
@@ -307,7 +378,7 @@ class ConflictsTest(WithConsole):
         reader.sees("#selection", "Resolve 25 conflicts, and overwrite")
         reader.click("#resolve-confirm")
         reader.sees("#pager", "of 4,975")
-        reader.sees("#headline", "^Served and safe")
+        reader.sees("#headline", "^Healthy")
         reader.page.wait_until("nothing is restored", lambda: self.value_of("cart/4025"), "early".__eq__)
         reader.enter("#conflict-prefix", "user/")
         reader.click("#select-all")
@@ -324,7 +395,7 @@ class TimelineTest(WithConsole):
     def test_says_that_a_delay_is_relayed(self):
         reader = self.open()
         self.cluster.run("fault", "delay", "A", "C", "10s")
-        reader.sees("#relay", "C still gets the writes of A .* B relays")
+        reader.sees("#relay", "C still receives the writes of A .* B relays")
         reader.look("relay")
         reader.click("#all-ways")
         reader.until("document.getElementById('link-B-C').ariaLabel", lambda label: "+10 s" in label)
@@ -361,7 +432,7 @@ class TimelineTest(WithConsole):
         reader.write("x", A="red", C="blue")
         for node, value in zip("ABC", ["red", "red", "blue"]):
             reader.sees(f"#cell-{node}-x", value)
-        reader.sees("#headline", "^Served, but not safe C is cut off from A and B")
+        reader.sees("#headline", "^Degraded a network partition separates C from A and B")
         reader.sees("#picture", "cut, lag 1")
         reader.click(".stale button")
         reader.sees("#drawings", "stale read of x")
@@ -385,10 +456,10 @@ class TimelineTest(WithConsole):
         reader.sees("#cell-A-n", "^2 ")
         reader.sees("#cell-C-n", "^-7 ")
         reader.perform("mend")
-        reader.sees("#headline", "^Served and safe")
+        reader.sees("#headline", "^Healthy")
         reader.sees("#cell-A-n", "^-5 ")
         reader.click("#key-n")
-        reader.sees("#explanation", r"0 at the start, \+2 at A and -7 at B")
+        reader.sees("#explanation", r"0 initially, \+2 on A and -7 on B")
         reader.sees("#drawings", r"n = -5 \(merged\)")
 
     def test_maps_and_sets(self):
@@ -417,7 +488,7 @@ class TimelineTest(WithConsole):
     def test_conditions_and_conflicts_by_prefix(self):
         reader = self.open()
         reader.enter("#condition", "if=absent")
-        reader.sees("#no-lock", "no lock")
+        reader.sees("#no-lock", "not a lock")
         reader.write("ready", A="no")
         reader.sees("#message", "ready")
         reader.perform("pause", "A")
@@ -510,13 +581,13 @@ class TimelineTest(WithConsole):
         reader.write("x", A="1")
         reader.click("#view-Overview")
         reader.sees("#numbers", "stable_blocked_byC: .*C: ")
-        reader.sees("#view", "No metrics of C")
+        reader.sees("#view", "Cannot read the metrics of C")
         reader.click("#view-Timeline")
         self.cluster.nodes["C"].start()
         reader.sees("#drawings", "(?s)C crashes.*C starts")
         self.console.terminate()
         self.assertEqual(self.console.wait(), 0)
-        reader.sees("#headline", "lamppost console does not answer")
+        reader.sees("#headline", "^No verdict lamppost console is not responding")
 
     def test_read_only_and_markup(self):
         reader = self.open("ABC", "--read-only")
@@ -560,9 +631,9 @@ class TimelineTest(WithConsole):
         self.assertNotEqual(ticket, address)
         first = Reader(Page(self.browser, file.as_uri()))
         first.page.follow_redirect()
-        first.sees("#headline", "^Served and safe")
+        first.sees("#headline", "^Healthy")
         first.page.reload()
-        first.sees("#headline", "^Served and safe")
+        first.sees("#headline", "^Healthy")
         Reader(Page(self.browser, ticket)).sees("#headline", "Open the address")
 
     def test_says_when_it_samples(self):

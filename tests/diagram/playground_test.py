@@ -116,9 +116,9 @@ class Chromium(InEveryBrowser, InChromium):
     def test_headline(self):
         self.player.enter("#new-cluster", "2")
         self.player.write("x", A="1")
-        self.player.sees("#headline", "The nodes differ: B waits for A")
+        self.player.sees("#headline", "The nodes differ: B is missing writes from A")
         self.player.perform("crash", "B")
-        self.player.sees("#headline", "No answer from B. Only A answers")
+        self.player.sees("#headline", "No response from B. Only A is responding")
 
     def test_maps_and_sets(self):
         player = self.player

@@ -104,6 +104,13 @@ class Reader:
           for (const kind of ['input', 'change']) field.dispatchEvent(new Event(kind));
         }})(document.querySelector({json.dumps(selector)}))""")
 
+    def hold_requests(self, pattern):
+        """Blocks the page's requests whose address matches the pattern, such as "*/Scan", until release_requests."""
+        self.page.call("Fetch.enable", patterns=[{"urlPattern": pattern}])
+
+    def release_requests(self):
+        self.page.call("Fetch.disable")
+
     def write(self, key, button="#write-now", field="", **values):
         self.enter("#new-key", key)
         self.enter("#new-field", field)
@@ -175,9 +182,9 @@ class Reader:
         self.sees("#conflicts", f"Keep {winner} Restore {loser}")
         self.click("#key-cart")
         self.sees("#explanation", f"field my tea: {winner} .* won over {loser}")
-        for line in (f"my tea: [AB] wrote {winner}", "n: A counted 2 ", "n: B counted -7 "):
+        for line in (f"my tea: [AB] wrote {winner}", "n: A incremented it by 2 ", "n: B incremented it by -7 "):
             self.sees("#explanation", line)
-        self.sees("#explanation", "to merge concurrent ones")
+        self.sees("#explanation", "to merge concurrent versions")
         self.look("map")
         self.perform("resolve", "A", "cart", "loser")
         self.sees("#row-cart", f"({{my tea={loser}, n=-5}}.*){{3}}")
@@ -212,17 +219,6 @@ class Reader:
                     self._save_picture(f"{folder}/{name}-{width}-{scheme}.png", scheme, is_whole=width < height)
             self.until(f"{FLAWS} // {name} at {width}", lambda flaws: not flaws)
         self.resize(*SCREENS[0])
-
-    def save_diagram(self, name):
-        """Leaves a picture of the whole diagram among the test's outputs."""
-        if folder := os.environ.get("TEST_UNDECLARED_OUTPUTS_DIR"):
-            self.resize(1440, 2000)
-            self.until(IS_DRAWN)
-            box = self.page.value("document.querySelector('#drawings svg').getBoundingClientRect().toJSON()")
-            clip = {name: box[name] for name in ("x", "y", "width", "height")} | {"scale": 1}
-            with open(f"{folder}/{name}.png", "wb") as file:
-                file.write(base64.b64decode(self.page.call("Page.captureScreenshot", clip=clip)["data"]))
-            self.resize(*SCREENS[0])
 
     def _save_picture(self, path, scheme, is_whole):
         self.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])

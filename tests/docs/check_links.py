@@ -1,6 +1,7 @@
 """Checks the references to files and headings.
 
-- Every relative link of a Markdown file leads to a file or folder of the project, and its #anchor to a heading.
+- Every relative link of a Markdown file leads to a file or folder of the project, and its #anchor to a heading,
+  or to an <a id="..."></a> that keeps an old link alive.
 - Every page of docs/ that any text file mentions exists, and so does the #anchor behind its name.
 
 usage: check_links.py     reads the project's paths, separated by NUL bytes, from standard input, relative to the
@@ -18,9 +19,10 @@ INLINE_CODE = re.compile(r"`[^`\n]*`")
 HEADING = re.compile(r"^#+ +(.+)$", re.MULTILINE)
 # [text](target), [name]: target, and the attributes of HTML tags.
 LINK = re.compile(r"""(?:\]\(|^\[[^\]\n]+\]: +|\b(?:href|src)=")([^\s)"]+)""", re.MULTILINE)
+EXPLICIT_ANCHOR = re.compile(r'<a id="([^"]+)"></a>')
 SCHEME = re.compile(r"[a-z]+:")
 # Other names in capitals are placeholders.
-MENTION = re.compile(r"\b(docs/(?:[a-z0-9_/-]+|README)\.md)(?:#([\w-]+))?")
+MENTION = re.compile(r"\b(docs/(?:[a-z0-9_/-]+|README)\.md)(?:#([A-Z][\w -]*(?=')|[\w-]+))?")
 
 
 def blank(pattern, text):
@@ -29,8 +31,8 @@ def blank(pattern, text):
 
 
 def anchors_of(page):
-    """Returns the anchors that GitHub gives to the headings of a page."""
-    anchors, seen = set(), collections.Counter()
+    """Returns the anchors that GitHub gives to the headings of a page, and the page's explicit anchors."""
+    anchors, seen = set(EXPLICIT_ANCHOR.findall(page)), collections.Counter()
     for heading in HEADING.findall(blank(FENCED_CODE, page)):
         words = re.sub(r"\]\([^)]*\)", "", heading)
         anchor = re.sub(r"[^\w -]", "", words.lower()).replace(" ", "-")
@@ -46,8 +48,8 @@ def line_of(match):
 def references_of(path, text):
     """Yields the line, the path from the project's top, and the anchor of each reference."""
     for match in MENTION.finditer(text):
-        # docs_test.sh names a section by its heading, with capitals.
-        yield line_of(match), match[1], (match[2] or "").lower()
+        # docs_test.sh names a section by its heading, with capitals, and in quotes if it has spaces.
+        yield line_of(match), match[1], (match[2] or "").lower().replace(" ", "-")
     if not path.endswith(".md"):
         return
     for match in LINK.finditer(blank(INLINE_CODE, blank(FENCED_CODE, text))):

@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
 # Runs the commands in the documentation in order, without pauses and retries: the lines that begin with "$ " in
-# console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
-# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8004, 8080, 8100, 8101,
-# 5000 to 5003, 6379, 6380, 6382, 6383, 26379 and 26380 by free ones. Commands of ./run are not executed; the test only
-# checks that their verbs exist. $! is the latest server.
-# A trace does not wait for a reader to type.
-# PAGE#SECTION stands for the beginning of a page and one of its sections.
+# console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code
+# block with a path after its language is a file, which is written first.
+#
+# The test adapts the commands to its machine. Programs in dist/ are replaced by the built ones. The ports 8000 to 8004,
+# 8080, 8100, 8101, 5000 to 5003, 6379, 6380, 6382, 6383, 26379 and 26380 are replaced by free ones, also where they are
+# the default. A trace does not wait for a reader to type. Commands of ./run are not executed; the test only checks that
+# their verbs exist. As in the reader's shell, variables last from one command to the next, $! is the latest server, and
+# `kill $(jobs -p)` stops all servers. PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
 # With --check-output, each command must print the lines that follow it in its console block; … stands for any text.
-# Random request ids may differ, and so may Lamport counters, which depend on the order of messages.
+# Random request ids and incarnations may differ, and so may Lamport counters, which depend on the order of messages.
+# Without that option, later pages use the servers of earlier ones, so no page stops the servers.
 # $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped. If redis-cli or redis-server
 # is not installed, its first command and the rest of that page are skipped. $REDIS_SERVER, if it is set,
 # is the path of redis-server.
@@ -27,6 +30,13 @@ GRPCURL=${GRPCURL:+$(realpath -s "$GRPCURL")}
 PATH=$PATH:$(dirname "$kv") # For import --dry-run.
 work=$(mktemp -d "${TEST_TMPDIR:-/tmp}/docs.XXXXXX")
 pids=()
+stop_servers() {
+  local pid
+  for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null || true; done
+  for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
+  pids=()
+}
+
 finish() {
   local status=$?
   if [ "$status" != 0 ]; then
@@ -34,8 +44,7 @@ finish() {
     # The summary of ./run test shows only the last line.
     echo "the latest command was '${command:-}', and the latest output ends with '$(tail -n 1 "$work/output" 2>/dev/null)'"
   fi
-  for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null || true; done
-  for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
+  stop_servers
   rm -rf "$work"
 }
 trap finish EXIT
@@ -66,12 +75,16 @@ write_files_of() {
     file != "" { print > file }'
 }
 
-# Prints the commands of a page, one per line. A table row in which grpcurl or curl has an argument must contain
-# exactly one call.
+# Prints the commands of a page, one per line, and joins lines that end with a backslash. A table row in which grpcurl or
+# curl has an argument must contain exactly one call.
 commands_of() {
   awk '
     /^```/ { block = block == "" ? $0 : ""; next }
-    block == "```console" && /^\$ / { print substr($0, 3) }
+    block == "```console" && /^\$ / {
+      command = substr($0, 3)
+      while (sub(/\\$/, "", command) && (getline) > 0) command = command $0
+      print command
+    }
     block == "" && match($0, /`lamppost [^`]+` \|$/) { print substr($0, RSTART + 1, RLENGTH - 4) }
     block == "" && /^\|.*curl [^|]/ {
       if (gsub(/curl/, "&") != 1 || !match($0, /`(grp)?curl [^`]+`/)) {
@@ -94,6 +107,7 @@ to_local() {
     -e "s|127.0.0.1:5002\b|127.0.0.1:$port_faults|g; s|--port 5002\b|--port $port_faults|" \
     -e "s|port 8000\b|port $port_a|; s|port 8001\b|port $port_b|; s|--port 8002\b|--port $port_c|" \
     -e "s|trace --for 30s|trace --for 500ms|" \
+    -e "s|^dist/lamppost-kv &$|dist/lamppost-kv --port $port_a \&|" \
     -e "s|\b8100\b|$port_a|; s|\b8101\b|$port_b|" \
     -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6382\b|$redis_token|" \
     -e "s|\b26379\b|$sentinel_a|; s|\b26380\b|$sentinel_b|" \
@@ -109,15 +123,31 @@ run_command() {
   fi
 }
 
-# Replaces UUIDs, and the counters in timestamps such as 7@A.1 and in the member "clock" of JSON. Other numbers stay.
+# Fails if a server has exited, unless a page has killed it with SIGKILL.
+check_servers() {
+  local pid status running=()
+  for pid in "${pids[@]}"; do
+    if kill -0 "$pid" 2>/dev/null; then
+      running+=("$pid")
+    else
+      wait "$pid" && status=0 || status=$?
+      [ "$status" = 137 ] || { echo "a command in the background has exited with $status" >&2; exit 1; }
+    fi
+  done
+  pids=("${running[@]}")
+}
+
+# Replaces UUIDs, the counters in timestamps such as 7@A.1, and the numbers of the clocks in JSON. Other numbers stay.
 mask_changing_parts() {
-  sed -E 's/\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/UUID/g; s/\b[0-9]+@/N@/g; s/("clock":)[0-9]+/\1N/g'
+  sed -E 's/\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/UUID/g; s/\b[0-9]+@/N@/g
+    s/("clock":|"(counter|incarnation)": ")[0-9]+/\1N/g'
 }
 
 # check_output PAGE N: compares the output of the last command with the lines after the Nth command of the page.
 check_output() {
   local shown pattern
-  shown=$(awk -v wanted="$2" '/^```/ { is_output = 0 } /^\$ / { is_output = ++n == wanted; next } is_output' "$1")
+  shown=$(awk -v wanted="$2" '/^```/ { is_output = 0 } /^\$ / { while (/\\$/) getline; is_output = ++n == wanted; next }
+    is_output' "$1")
   pattern=$(to_local <<<"$shown" | mask_changing_parts | sed 's/[][*?(\\]/\\&/g; s/…/*/g')
   # shellcheck disable=SC2053 # The right side is a pattern.
   [[ $(mask_changing_parts <"$work/output") == $pattern ]] && return
@@ -154,12 +184,17 @@ for page in "$@"; do
         [ "$checks_output" = no ] || check_output "$page" "$number"
         unset 'pids[-1]'
         ;;
+      'kill $(jobs -p)')
+        check_servers
+        [ "$checks_output" = no ] || stop_servers
+        ;;
+      'export '* | [a-z]*'=$!') eval "$local_command" ;;
       './run '*)
         verb=$(cut -d' ' -f2 <<<"$command")
         [ -f "$run_d/$verb.sh" ] || { echo "$page: ./run has no verb '$verb'" >&2; exit 1; }
         ;;
       'dist/lamppost'*' &' | 'redis-server '*' &')
-        (cd "$work" && eval "exec ${local_command% &}") >"$work/server-${#pids[@]}.log" 2>&1 &
+        (cd "$work" && eval "exec ${local_command% &}") >"$work/server-$ran.log" 2>&1 &
         pids+=($!)
         ;;
       grpcurl*)
@@ -176,6 +211,6 @@ for page in "$@"; do
     ran=$((ran + 1))
   done <<<"$commands"
 done
-for pid in "${pids[@]}"; do kill -0 "$pid" || { echo "a command in the background has ended" >&2; exit 1; }; done
+check_servers
 echo "$ran commands ran"
 [ "$ran" -ge 2 ]

@@ -223,7 +223,7 @@ class Pair(contextlib.ExitStack):
     def wait_until_safe(self):
         """Returns the primary."""
         verdict = self.cli("health", "--wait", f"{TIMEOUT_S}s")
-        return self.a if verdict.startswith("Served and safe: A") else self.b
+        return self.a if verdict.startswith("Healthy: A") else self.b
 
     def connections_of(self, process):
         """Returns both addresses of each connection that a process on the clients' host has to a node."""

@@ -41,7 +41,7 @@ class RotationTest(unittest.TestCase):
         return sorted(path.name for path in self.backups.iterdir())
 
     def assert_attention(self, clause):
-        sentence = f"^Served, but needs attention: {clause}; A serves"
+        sentence = f"^Needs attention: {clause}; A is serving"
         for command in "health", "status":
             self.assertRegex(self.node.cli(command, exit_codes=[NEEDS_ATTENTION]), sentence)
         self.assertRegex(self.node.cli("health", "--wait", "1h"), sentence)

@@ -101,7 +101,7 @@ class DirtyTailTest(ServerTest):
             start(*nodes)
             wait_until_in_sync(*nodes)
         for node in nodes:
-            self.assertNotIn("damaged", node.log())
+            self.assertNotIn("corrupt", node.log())
         return primary
 
     @staticmethod

@@ -49,7 +49,7 @@ class StreamsTest(unittest.TestCase):
                               cwd=self.node.folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as save:
             save.stdout.read(1)
             self.node.kill()
-            self.assertIn(b"has received only a part", save.communicate(timeout=TIMEOUT_S)[1])
+            self.assertIn(b"is incomplete; discard it", save.communicate(timeout=TIMEOUT_S)[1])
         self.assertEqual(save.returncode, 3)
 
     def test_lines_go_to_stdout_and_summaries_to_stderr(self):

@@ -49,7 +49,7 @@ TEST_F(CliPrefix, DeletesOnlyAfterAConfirmation) {
   EXPECT_EQ(Keys(), 1203u);
 
   const cli::CommandResult confirmed = Run(del, "y\n", cli::InputKind::kTerminal);
-  EXPECT_EQ(confirmed.err, "Delete 1200 keys with the prefix 'tmp/' at all nodes? [y/N] ");
+  EXPECT_EQ(confirmed.err, "Delete 1200 keys with the prefix 'tmp/' on all nodes? [y/N] ");
   EXPECT_EQ(confirmed.out, "deleted 1200 keys with the prefix 'tmp/'\n");
   EXPECT_EQ(Run({"scan", "--keys-only", "-o", "raw"}).out, "tmp\ntmp0\nuser:7\n");
   EXPECT_EQ(json::parse(Run({"del", "--prefix", "user:", "--yes", "-o", "json"}).out).at("keys_deleted"), 1);

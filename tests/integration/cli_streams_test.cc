@@ -137,7 +137,7 @@ TEST_F(CliStreams, WatchStopsAtAFailedCommandAndRepeatsItsEvent) {
   const Finished failing =
       RunLamppostAt(Url("A"), words(absl::StrCat("test $LAMPPOST_KEY != w/2 && ", note)));
   EXPECT_EQ(failing.exit_code, 3);
-  EXPECT_THAT(failing.err, HasSubstr("ABORTED/COMMAND_FAILED: the command exited with code 1 at put of w/2"));
+  EXPECT_THAT(failing.err, HasSubstr("ABORTED/COMMAND_FAILED: the command exited with code 1 on put of w/2"));
   EXPECT_EQ(ReadFile(done), "put w/1\nv1\n");
   const Finished rest =
       RunLamppostAt(Url("A"), {"watch", "w/", "--limit", "2", "--session", session, "--exec", note});

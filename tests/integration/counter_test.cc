@@ -112,7 +112,7 @@ TEST_F(Counters, ExplainAndTheLedgerShowWhoAddedWhat) {
   SetLinksOf("A", LinkProxy::Mode::kOpen);
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_THAT(At("C", {"explain", "x"}),
-              ::testing::ContainsRegex("x = 7.*base +10 from.*added +1 at A.*added +-4 at B"));
+              ::testing::ContainsRegex("x = 7.*base +10 from.*added +1 on A.*added +-4 on B"));
 
   SetLinksOf("A", LinkProxy::Mode::kCut);
   At("A", {"put", "x", "ten"});
@@ -122,7 +122,7 @@ TEST_F(Counters, ExplainAndTheLedgerShowWhoAddedWhat) {
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_EQ(At("C", {"get", "x"}), "ten\n");
   EXPECT_THAT(At("B", {"conflicts", "x"}),
-              ::testing::ContainsRegex("lost .* 107.*won .* ten.*added +100 at C"));
+              ::testing::ContainsRegex("lost .* 107.*won .* ten.*added +100 on C"));
   At("B", {"conflicts", "resolve", "x", "--keep", "loser"});
   EXPECT_EQ(At("B", {"incr", "x"}), "108\n");
 }

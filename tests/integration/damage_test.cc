@@ -33,8 +33,8 @@ namespace fs = std::filesystem;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-constexpr char kSetAside[] = "a damaged store was set aside";
-constexpr char kKeepsStore[] = "keeps its damaged store";
+constexpr char kSetAside[] = "a corrupt store was quarantined";
+constexpr char kKeepsStore[] = "keeping the corrupt store";
 constexpr int kFills = 12;
 constexpr int kKeysPerFill = 1000;
 constexpr int kDeleted = 500;  // The index of the deleted key in the first fill.
@@ -176,7 +176,7 @@ class StoreDamageTest : public ::testing::Test {
 
 TEST_F(StoreDamageTest, ScrubDetectsDamageAndTheNodeRecovers) {
   Start(OptionsFor("1s"));
-  ASSERT_OK(DamageUntilLogged(c(), "the scrub has found damage"));
+  ASSERT_OK(DamageUntilLogged(c(), "the scrub found corruption"));
   WaitForLog(kSetAside);
   ExpectHealed();
 }
@@ -287,7 +287,7 @@ TEST_F(StoreDamageTest, ServesUntilAPeerIsReachableAndHandsOverItsWrites) {
   ASSERT_OK(cluster_->client("C")->Put("own unsent", "1").status());
   ASSERT_OK(DamageUntilLogged(c(), kKeepsStore));
   EXPECT_EQ(cluster_->client("C")->Text("own unsent"), "1");
-  EXPECT_THAT(RunLamppostAt(c()->address(), {"status"}).out, HasSubstr("is damaged"));
+  EXPECT_THAT(RunLamppostAt(c()->address(), {"status"}).out, HasSubstr("is corrupt"));
   ASSERT_OK(cluster_->client("C")->Put("own later", "2").status());
   EXPECT_TRUE(kv::SetAsideStores(c()->data_directory()).empty());
   for (const std::string id : {"A", "B"}) cluster_->SetBoth("C", id, LinkProxy::Mode::kOpen);
@@ -479,7 +479,7 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
 
   Do(b_, {"del", "k000001"});
   ASSERT_OK(cluster_->WaitConverged());
-  EXPECT_THAT(Rescue(), HasSubstr("lack nothing readable"));
+  EXPECT_THAT(Rescue(), HasSubstr("already have every readable write"));
   EXPECT_FALSE(b_->client()->Get("k000001")->found());
 }
 

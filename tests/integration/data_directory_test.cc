@@ -126,7 +126,7 @@ TEST_F(DataDirectory, RejectsADamagedManifest) {
   }
   ASSERT_FALSE(manifests.empty());
   for (const fs::path& manifest : manifests) Damage(manifest);
-  ExpectRefusal("DATA_CORRUPT", "is damaged");
+  ExpectRefusal("DATA_CORRUPT", "is corrupt");
 }
 
 TEST_F(DataDirectory, RejectsADamagedLog) {
@@ -136,7 +136,7 @@ TEST_F(DataDirectory, RejectsADamagedLog) {
   for (const fs::path& log : logs) {
     if (fs::file_size(log) > 1000) Damage(log);
   }
-  ExpectRefusal("DATA_CORRUPT", "is damaged");
+  ExpectRefusal("DATA_CORRUPT", "is corrupt");
 }
 
 TEST_F(DataDirectory, RejectsADirectoryWithoutItsCurrentFile) {

@@ -149,7 +149,7 @@ TEST_F(LinkFault, NodesConvergeAfterACutIsCleared) {
   EXPECT_EQ(Text("A", "x"), "from A");
   EXPECT_EQ(Text("C", "a"), std::nullopt);
   const Finished cleared = Fault({"clear", "A", "C"});
-  EXPECT_EQ(cleared.out, "OK 1 cleared at A\nOK 1 cleared at C\n");
+  EXPECT_EQ(cleared.out, "OK 1 cleared on A\nOK 1 cleared on C\n");
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_EQ(Text("C", "a"), "1");
   EXPECT_EQ(Text("A", "x"), Text("C", "x"));
@@ -275,7 +275,7 @@ TEST_F(LinkFault, ClearRemovesAllFaultsOfANode) {
   EXPECT_EQ(Fault({"list", "-o", "raw"}).out, "A\tB\tcut\nA\tC\tcut\nB\tA\tcut\n")
       << "only faults of messages from C, and its pause, must be cleared";
   Must({"pause", "C"});
-  EXPECT_EQ(Fault({"clear", "C"}).out, "OK 1 cleared at C\nOK 1 cleared at A\nOK 0 cleared at B\n");
+  EXPECT_EQ(Fault({"clear", "C"}).out, "OK 1 cleared on C\nOK 1 cleared on A\nOK 0 cleared on B\n");
   EXPECT_EQ(Fault({"list", "-o", "raw"}).out, "A\tB\tcut\nB\tA\tcut\n")
       << "faults on other links must remain";
 }
@@ -356,7 +356,7 @@ TEST_F(LinkFault, ListAndClearReachOtherNodesDespiteADeadNode) {
   EXPECT_EQ(json::parse(list.err)["error"]["node_id"], "C");
   const Finished cleared = Fault({"clear"});
   EXPECT_EQ(cleared.exit_code, 3);
-  EXPECT_EQ(cleared.out, "OK 1 cleared at A\nOK 1 cleared at B\n");
+  EXPECT_EQ(cleared.out, "OK 1 cleared on A\nOK 1 cleared on B\n");
   EXPECT_THAT(cleared.err, HasSubstr("node C at "));
   EXPECT_THAT(Faults(), SizeIs(0));
 }
@@ -367,7 +367,7 @@ TEST_F(LinkFault, ClearReachesOtherNodesDespiteAFrozenNode) {
   cluster_->node("A")->Pause();
   const Finished cleared = Fault({"clear"});
   EXPECT_EQ(cleared.exit_code, 3) << cleared.err;
-  EXPECT_EQ(cleared.out, "OK 1 cleared at B\nOK 1 cleared at C\n");
+  EXPECT_EQ(cleared.out, "OK 1 cleared on B\nOK 1 cleared on C\n");
   EXPECT_THAT(cleared.err, HasSubstr("node A at "));
   cluster_->node("A")->Resume();
   EXPECT_OK(cluster_->WaitConverged());
@@ -379,7 +379,7 @@ TEST_F(LinkFault, RejectsUnknownNodes) {
            {"cut", "A", "Z"}, {"cut", "Z", "A"}, {"pause", "Z"}, {"clear", "A", "Z"}}) {
     const Finished unknown = Fault(words);
     EXPECT_EQ(unknown.exit_code, 3) << words[0];
-    EXPECT_THAT(unknown.err, AllOf(HasSubstr("NOT_FOUND/MEMBER_UNKNOWN"), HasSubstr("there are A, C")));
+    EXPECT_THAT(unknown.err, AllOf(HasSubstr("NOT_FOUND/MEMBER_UNKNOWN"), HasSubstr("the nodes are A, C")));
   }
   EXPECT_THAT(Faults(), SizeIs(0));
 }

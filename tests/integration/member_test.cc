@@ -239,7 +239,7 @@ TEST_F(MemberTest, StatusNamesMembersThatBlockStability) {
   // A restarted node does not know yet which members are up.
   ASSERT_EQ(cluster_.node("B")->Stop().value(), 0);
   ASSERT_OK(cluster_.node("B")->Start());
-  EXPECT_THAT(StabilityBlockers("B"), Contains(c + ": has not answered since this node started"));
+  EXPECT_THAT(StabilityBlockers("B"), Contains(c + ": has not responded since this node started"));
 
   ASSERT_OK(cluster_.node("C")->Start());
   ASSERT_OK(WaitUntilCollected(deleted->version().counter()));

@@ -94,7 +94,7 @@ TEST_F(PeerNames, ReplicationResumesWhileAnOutsiderAnswersAtTheOldAddress) {
   const std::unique_ptr<Node> outsider = MakeNode("X", 12, NewTestPath("outsider"));
   ASSERT_OK(outsider->Start());
   ASSERT_OK(WaitFor("A to reach the outsider", kPatience,
-                    [&] { return nodes_["A"]->Log().find("node X answers there") != std::string::npos; }));
+                    [&] { return nodes_["A"]->Log().find("node X responds there") != std::string::npos; }));
   Launch("B", 22);
   SetNames(11, 22, 13);
   ExpectReplication("moved");

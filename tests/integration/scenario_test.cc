@@ -129,8 +129,8 @@ TEST_F(ScenarioTest, AllScenariosSucceedAndAreDrawn) {
   EXPECT_THAT(all.out, StartsWith("A. "));
   EXPECT_THAT(all.out, AllOf(HasSubstr("\nB. "), HasSubstr("\nC. ")));
   EXPECT_THAT(CountOf("  ✓ ", all.out), Ge(15));
-  EXPECT_EQ(CountOf("  ✓ drawn, ", all.out), 3);
-  EXPECT_EQ(CountOf("  ✓ all nodes have equal data: content hash ", all.out), 3);
+  EXPECT_EQ(CountOf("  ✓ drew ", all.out), 3);
+  EXPECT_EQ(CountOf("  ✓ all nodes have converged: content hash ", all.out), 3);
   std::vector<std::string> expected;
   for (const std::string name : {"A", "B", "C"}) {
     for (const std::string end : {"html", "jsonl", "shiviz", "svg"}) {
@@ -170,7 +170,7 @@ TEST_F(ScenarioTest, RepeatedScenariosLeaveOtherKeysUnchanged) {
   for (int round = 0; round < 2; ++round) {
     const Finished one = Scenario({"B"});
     EXPECT_EQ(one.exit_code, 0) << one.out << one.err;
-    EXPECT_THAT(one.out, AllOf(StartsWith("B. "), Not(HasSubstr("drawn"))));
+    EXPECT_THAT(one.out, AllOf(StartsWith("B. "), Not(HasSubstr("drew"))));
   }
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_THAT(cluster_->client("B")->Everything().value(), ::testing::SizeIs(1));
@@ -277,7 +277,7 @@ TEST_F(ScenarioTest, FailsIfTheClusterDoesNotConverge) {
   const Finished failed = RunLamppostAt(cluster_->Addresses(), {"scenario", "B"});
   EXPECT_EQ(failed.exit_code, 3) << failed.out;
   EXPECT_THAT(failed.err, HasSubstr("FAILED_PRECONDITION/NOT_AS_PROMISED"));
-  EXPECT_THAT(failed.out, HasSubstr("→ the cuts end"));
+  EXPECT_THAT(failed.out, HasSubstr("→ heal the partition"));
   cluster_->SetBoth("A", "B", LinkProxy::Mode::kOpen);
   cluster_->SetBoth("C", "B", LinkProxy::Mode::kOpen);
   ExpectNoFaults();

@@ -38,8 +38,7 @@ struct WrongUsage {
 
 TEST(Start, ExitsWithCode2OnInvalidFlags) {
   const std::vector<WrongUsage> cases = {
-      {{}, "--id is required"},
-      {{"--id", "A"}, "--port is required"},
+      {{"--peers", "127.0.0.1:8001"}, "--id is required with --peers"},
       {{"--id", "A", "--port", "x"}, "--port"},
       {{"--id", "A", "--port", "65536"}, "--port"},
       {{"--id", "A", "--port", "8000", "--nonsense"}, "--nonsense"},
@@ -172,7 +171,7 @@ TEST(Start, ClusterRecoversFromADuplicateNodeId) {
     return !first.ok() || !second.ok();
   }));
   ASSERT_OK(WaitFor("A to log the duplicate node id", absl::Seconds(20), [&] {
-    return absl::StrContains(a->Log(), "rejects a node with the id B: another node has that id");
+    return absl::StrContains(a->Log(), "rejected a node with the id B: another node has that id");
   }));
   ASSERT_OK(duplicate->Stop().status());
   // A node keeps the address at which it has met a member first, for as long as that is in --peers.

@@ -69,12 +69,13 @@ TEST(Watching, AFunctionServerLogsItsAttemptsAndCountsWithoutGaps) {
   ASSERT_OK(server.client()->AddFault(rpc::v1::FAULT_KIND_LOSE_REPLY, 1, 0, 1));
   EXPECT_FALSE(server.client()->Call("third", "add", R"({"a":1,"b":2})").ok());
   ASSERT_OK(server.client()->Call("third", "add", R"({"a":1,"b":2})").status());
-  EXPECT_THAT(server.Log(), ContainsRegex("response clock=10 type=AddFaultResponse\n"
-                                          ".*attempt clock=11 request_id=third sent_clock=0 method=add\n"
-                                          ".*drops the response\" clock=13 request_id=third\n"
-                                          ".*attempt clock=14 request_id=third .*\n"
-                                          ".*response clock=.* request_id=third outcome=result replayed=true "
-                                          "started_clock=12 finished_clock=13\n"));
+  EXPECT_THAT(server.Log(),
+              ContainsRegex("response node=[^ ]+ clock=10 type=AddFaultResponse\n"
+                            ".*attempt node=[^ ]+ clock=11 request_id=third sent_clock=0 method=add\n"
+                            ".*drops the response\" node=[^ ]+ clock=13 request_id=third\n"
+                            ".*attempt node=[^ ]+ clock=14 request_id=third .*\n"
+                            ".*response node=[^ ]+ clock=.* request_id=third outcome=result replayed=true "
+                            "started_clock=12 finished_clock=13\n"));
 }
 
 class WatchingTest : public ::testing::Test {
@@ -195,12 +196,14 @@ TEST_F(WatchingTest, TheDebugLogHasEachEventWithItsClockButNoValues) {
   WriteConcurrently();
   const std::string at_a = cluster_->node("A")->Log();
   const std::string at_b = cluster_->node("B")->Log();
-  EXPECT_THAT(at_a, ContainsRegex("level=debug message=request clock=[0-9]+ sent_clock=1 type=PutRequest\n"));
-  EXPECT_THAT(at_a, ContainsRegex("level=debug message=write clock=[0-9]+ keys=y "));
-  EXPECT_THAT(at_a, ContainsRegex("message=send clock=[0-9]+ peer=B type=push keys=y "));
-  EXPECT_THAT(at_b, ContainsRegex("message=receive clock=[0-9]+ peer=A sent_clock=[0-9]+ type=push keys=y "));
+  EXPECT_THAT(
+      at_a, ContainsRegex("level=debug message=request node=A clock=[0-9]+ sent_clock=1 type=PutRequest\n"));
+  EXPECT_THAT(at_a, ContainsRegex("level=debug message=write node=A clock=[0-9]+ keys=y "));
+  EXPECT_THAT(at_a, ContainsRegex("message=send node=A clock=[0-9]+ peer=B type=push keys=y "));
+  EXPECT_THAT(
+      at_b, ContainsRegex("message=receive node=B clock=[0-9]+ peer=A sent_clock=[0-9]+ type=push keys=y "));
   EXPECT_THAT(at_a + at_b + cluster_->node("C")->Log(),
-              ContainsRegex("message=conflict clock=[0-9]+ keys=x .* lost to "));
+              ContainsRegex("message=conflict node=[ABC] clock=[0-9]+ keys=x .* lost to "));
   EXPECT_THAT(at_a + at_b, Not(HasSubstr("secret")));
 }
 

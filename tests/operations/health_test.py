@@ -332,7 +332,7 @@ class FullDiskTest(HealthTest):
         wait_for("A to give B up", lambda: a.metric('lamppost_kv_peer_given_up{peer="B"}') == 1)
         wait_for("the space to come back", lambda: shutil.disk_usage(a.data).used < 6 * MIB)
         self.await_room(a)
-        self.assertIn("stops waiting for B", a.log())
+        self.assertIn("no longer waiting for B", a.log())
         self.assertIn("B is absent, and A has stopped waiting for it", a.cli("health", exit_codes=(8,)))
         b.start()
         wait_until_converged([a, b])

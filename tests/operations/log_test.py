@@ -75,5 +75,5 @@ class LogTest(ServerTest):
         wait_for("a dropped line", flood)
         log("the-latest-line")
         wait_for("the latest line", lambda: "the-latest-line" in node.read_log())
-        reported = re.findall(r'level=warn message="dropped lines .*" lines=(\d+)\n', node.log())
+        reported = re.findall(r'level=warn message="dropped lines .*" node=A lines=(\d+)\n', node.log())
         self.assertEqual(sum(map(int, reported)), node.metric(DROPPED))

@@ -86,7 +86,7 @@ class WithoutIpv6Test(ServerTest):
             with RedisNode("A") as node:
                 start(node)
                 node.cli("put", "x", 10)
-                wait_for("the metrics", lambda: "serving metrics" in node.log())
+                wait_for("the metrics", lambda: f"metrics_port={node.metrics_port}" in node.log())
         """
         subprocess.run([*isolated, sys.executable, "-B", "-c", textwrap.dedent(script)], check=True)
 

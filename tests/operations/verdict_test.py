@@ -11,7 +11,7 @@ from tests.support.nodes import (NOT_SERVED, PROGRAMS, SAFE, TIMEOUT_S, UNSAFE, 
 from tests.support.servers import RedisNode, ServerTest
 from tests.support.three_hosts import OnHost, Router, run_ip, three_hosts
 
-LEVELS = {SAFE: "Served and safe", UNSAFE: "Served, but not safe", NOT_SERVED: "Not served"}
+LEVELS = {SAFE: "Healthy", UNSAFE: "Degraded", NOT_SERVED: "Unavailable"}
 
 
 def run(node, *words):
@@ -41,21 +41,21 @@ class WithoutWitnessTest(VerdictTest):
         node = self.enterContext(Node("A"))
         result = run(node, "health", "--wait", "100ms")
         self.assertEqual(result.returncode, NOT_SERVED)
-        self.assertRegex(result.stdout, r"^Not served: no node answers \(.*connection refused.*\)\.\n$")
+        self.assertRegex(result.stdout, r"^Unavailable: no node responds \(.*connection refused.*\)\.\n$")
         with subprocess.Popen([PROGRAMS.cli, "--node", node.address, "health", "--wait", f"{TIMEOUT_S}s"],
                               stdout=subprocess.PIPE, text=True) as waiting:
             node.start()
-            self.assertIn("only a backup survives", waiting.stdout.read())
+            self.assertIn("only a backup protects", waiting.stdout.read())
         self.assertEqual(waiting.returncode, SAFE)
 
     def test_the_nodes_of_the_lab(self):
         a, _, c = self.enterContext(cluster("ABC", "--enable-faults"))
-        self.await_verdict(a, SAFE, "A, B and C serve and are in sync")
+        self.await_verdict(a, SAFE, "A, B and C are serving and in sync")
         a.cli("fault", "cut", "B", "C")
-        self.await_verdict(a, UNSAFE, "B and C do not reach each other; A, B and C serve")
+        self.await_verdict(a, UNSAFE, "a network partition separates B and C; A, B and C are serving")
         a.cli("fault", "clear")
         c.kill()
-        self.await_verdict(a, UNSAFE, "C is down or cut off; A and B serve")
+        self.await_verdict(a, UNSAFE, "C is down or unreachable; A and B are serving")
         verdict = a.json("health", exit_codes=[UNSAFE])
         self.assertEqual((verdict["served"], verdict["safe"], verdict["serving"]), (True, False, ["A", "B"]))
         for words in ["status"], ["status", "--all"]:
@@ -65,23 +65,24 @@ class WithoutWitnessTest(VerdictTest):
 
     def test_a_pair_has_two_primaries_in_a_cut(self):
         a, b = self.start_pair()
-        self.await_verdict(b, SAFE, ". serves, . is in sync, .*a cut would make two primaries.*")
+        self.await_verdict(b, SAFE, ". is the primary, . is in sync, .*partition would cause split brain")
         a.cli("fault", "cut", "A", "B")
-        self.await_verdict(b, UNSAFE, "A and B do not reach each other; A and B each serve as a primary, .*same lock.*")
+        self.await_verdict(b, UNSAFE,
+                           "a network partition separates A and B; A and B are both primaries.*same lock.*")
 
     def test_a_node_whose_peer_has_never_started(self):
         peer = f"127.0.0.1:{reserve_port()}"
         node = self.launch(RedisNode("A", "--peers", peer, "--failover-wait", "forever"))
-        self.await_verdict(node, NOT_SERVED, f"{peer} is down or cut off; A waits for a primary")
+        self.await_verdict(node, NOT_SERVED, f"{peer} is down or unreachable; A is waiting for a primary")
 
     def test_full_disks(self):
         enter_mount_namespace()
         a, b = self.enterContext(cluster("AB", kind=SmallDiskNode))
         b.add_ballast(12 * MIB)
-        self.await_verdict(a, UNSAFE, "the disk of B is full; A serves")
+        self.await_verdict(a, UNSAFE, "the disk of B is full; A is the primary")
         wait_for("A to report B", lambda: a.json("status")["peers"][0]["impaired"])
         a.add_ballast(12 * MIB)
-        self.await_verdict(a, NOT_SERVED, "the disk of A is full; A and B do not serve")
+        self.await_verdict(a, NOT_SERVED, "the disk of A is full; A and B are not serving")
 
     def test_a_damaged_store(self):
         node = self.start_node("--scrub-interval", "1s")
@@ -89,7 +90,7 @@ class WithoutWitnessTest(VerdictTest):
         stop_with_table(node)
         damage_value(node, "key150")
         start(node)
-        self.await_verdict(node, UNSAFE, "the store of A is damaged; A serves")
+        self.await_verdict(node, UNSAFE, "the store of A is corrupt; A is the primary")
 
 
 class Member(OnHost, Node):
@@ -117,9 +118,9 @@ class ClosedPortTest(VerdictTest):
         self.c.cli("health", "--wait", f"{TIMEOUT_S}s")
 
     def await_closed_port(self, serving):
-        self.await_verdict(self.c, UNSAFE, f"A and B cannot reach C at port {self.c.port}; {serving} serve")
-        self.assertIn(f"firewall of the host of C, and check that {self.c.address} is", run(self.c, "health").stderr)
-        self.assertNotRegex(run(self.c, "status").stdout, "member add|another process|down or cut off")
+        self.await_verdict(self.c, UNSAFE, f"A and B cannot reach C at port {self.c.port}; {serving} are serving")
+        self.assertIn(f"firewall on the host of C, and check that {self.c.address} is", run(self.c, "health").stderr)
+        self.assertNotRegex(run(self.c, "status").stdout, "member add|another process|down or unreachable")
 
     def test_at_the_first_start(self):
         with self.firewall("blackhole"):
@@ -142,39 +143,41 @@ class ClosedPortTest(VerdictTest):
 class WithWitnessTest(VerdictTest):
     def setUp(self):
         self.a, self.b, self.w, self.router = self.enterContext(three_hosts())
-        self.await_verdict(self.a, SAFE, "A serves, B is in sync, and the witness lets either go on alone")
+        self.await_verdict(self.a, SAFE, "A is the primary, B is in sync, and automatic failover is ready")
 
     def test_a_cut(self):
         with self.router.cut(self.a, self.b):
             for node in self.a, self.b:
-                self.await_verdict(node, UNSAFE,
-                                   "A and B do not reach each other; A serves, B waits, and nothing is lost")
+                self.await_verdict(node, UNSAFE, "a network partition separates A and B; A is the primary, "
+                                                 "B is waiting, and no acknowledged write is lost")
             self.a.kill()
-            self.await_verdict(self.b, NOT_SERVED,
-                               "A is down or cut off; B waits, because the witness has let A serve alone")
+            self.await_verdict(self.b, NOT_SERVED, "A is down or unreachable; B is waiting, because the witness has "
+                                                   "allowed A to run without a replica")
             self.assertNotIn("--force", str(self.b.json("health", exit_codes=VERDICTS)))
         self.a.start()
         self.b.cli("health", "--wait", f"{TIMEOUT_S}s")
 
     def test_a_dead_peer(self):
         self.a.kill()
-        self.await_verdict(self.b, UNSAFE, "A is down or cut off; B serves, and nothing is lost")
+        self.await_verdict(self.b, UNSAFE,
+                           "A is down or unreachable; B is the primary, and no acknowledged write is lost")
 
     def test_a_dead_witness_and_then_a_dead_peer(self):
         self.w.kill()
-        self.await_verdict(self.b, UNSAFE, f"the witness {self.w.url} does not answer.*; A serves")
+        self.await_verdict(self.b, UNSAFE, f"the witness {self.w.url} does not respond.*; A is the primary")
         self.b.kill()
-        self.await_verdict(self.a, NOT_SERVED, "B is down or cut off; A waits, because the witness is unavailable")
+        self.await_verdict(self.a, NOT_SERVED,
+                           "B is down or unreachable; A is waiting, because the witness is unavailable")
 
     def test_the_witness_gives_no_verdict(self):
         self.a.kill()
         self.b.kill()
         for words in ["health", "--wait", "1h"], ["status"]:
             result = run(self.w, *words)
-            self.assertRegex(result.stdout, r"^No verdict: .* is a witness, .*; ask a node\.\n")
+            self.assertRegex(result.stdout, r"^No verdict: .* is a witness, .*; ask a node instead\.\n")
             self.assertEqual(result.returncode, 3)
 
     def test_a_caller_that_reaches_only_the_replica(self):
         run_ip(f"rule add priority 1 iif lo to {self.a.host} blackhole")
         self.assertEqual(run(self.a, "health").returncode, NOT_SERVED)
-        self.await_verdict(self.b, SAFE, "A serves, B is in sync, and the witness lets either go on alone")
+        self.await_verdict(self.b, SAFE, "A is the primary, B is in sync, and automatic failover is ready")

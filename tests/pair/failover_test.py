@@ -289,7 +289,7 @@ class HangTest(FailoverTest):
         self.assertIs(wait_until_in_sync(a, b), b)
         wait_until_converged([a, b])
         self.assertEqual(survivor.call("EXISTS", "unsent", "written", "read"), 0)
-        self.assertNotIn("has the primary A", a.log().removeprefix(log_before))
+        self.assertNotIn(" primary=A ", a.log().removeprefix(log_before))
 
     def test_a_replica_that_wakes_discards_the_waiting_requests(self):
         a, b = self.start_hosts()
@@ -322,7 +322,7 @@ class HangTest(FailoverTest):
         log_before = sleeper.log()
         sleeper.thaw()
         wait_for(f"{sleeper.id} to give up on {other.id}", lambda: sleeper.roles().in_sync == {sleeper.id} or
-                 "clients wait" in sleeper.log().removeprefix(log_before))
+                 "clients are waiting" in sleeper.log().removeprefix(log_before))
         self.assertIsNone(sleeper.roles().primary)
         client = self.send(sleeper, "SET", "lock", "second", "NX")
         other.start()
@@ -390,4 +390,4 @@ class StopTest(FailoverTest):
         self.assert_nothing_lost(counters, nodes[0])
         self.assert_time("the longest pause of a rolling restart", counters.longest_pause_s(), 1)
         for node in nodes:
-            self.assertIn("hands over: it is stopping", node.log())
+            self.assertIn("handing over: this node is stopping", node.log())

@@ -266,10 +266,10 @@ class FailoverTest(WitnessTest):
             self.assertEqual(reason_of(write.result()), "PRIMARY_LOST" if a.own_value("lock") else "NO_PRIMARY")
             self.assertEqual(watch.read_news(), "NO_PRIMARY")
 
-            self.wait_until_refused(a, "does not answer")
+            self.wait_until_refused(a, "does not respond")
             refusal = put(a, "refused", "A")
             self.assertEqual(reason_of(refusal), "NO_PRIMARY")
-            self.assertIn("does not answer", refusal["message"])
+            self.assertIn("does not respond", refusal["message"])
             self.assertIn("retryDelay", json.dumps(refusal))
 
             self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)

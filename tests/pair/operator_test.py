@@ -35,7 +35,7 @@ class StatusTest(ServerTest):
         summary = rf"primary {primary.id}, epoch \d+, in sync A,B\n"
         self.assertRegex(replica.cli("status"), rf"pair +{summary}last change +epoch ")
         self.assertRegex(PROGRAMS.run("--node", f"{primary.address},{replica.address}", "status", exit_codes=VERDICTS),
-                         rf"\nPair at [AB],[AB]: {summary}")
+                         rf"\nPair as seen by [AB],[AB]: {summary}")
         self.assertEqual([node.metric("lamppost_kv_pair_primary") for node in (primary, replica)], [1, 0])
         epoch = primary.metric("lamppost_kv_pair_epoch")
         self.assertEqual(epoch, int(primary.json("status")["pair"]["epoch"]))
@@ -43,7 +43,7 @@ class StatusTest(ServerTest):
         self.assertFalse(any(value for name, value in primary.metrics().items() if "Heartbeat" in name))
 
         replica.stop()
-        self.assertIn(f"in-sync set {primary.id}: ", primary.log())
+        self.assertIn(f" in_sync={primary.id} ", primary.log())
         self.assertEqual(primary.metrics()[f'lamppost_kv_pair_in_sync{{node="{replica.id}"}}'], 0)
         self.assertGreater(primary.metric("lamppost_kv_pair_epoch"), epoch)
 
@@ -57,7 +57,7 @@ class StatusTest(ServerTest):
         self.assertFalse(Node.is_ready(replica))
         self.assertEqual(replica.metric('lamppost_kv_state{state="joining"}'), 1)
         self.assertIn("no primary", replica.cli("status"))
-        wait_for("the warning", lambda: "clients wait " in replica.log())
+        wait_for("the warning", lambda: "clients are waiting " in replica.log())
         self.assertIn("NOT_PRIMARY", failure_of(replica, "hand-over", replica.id))
         start(primary)
         replica.wait_until_ready()
@@ -105,9 +105,9 @@ class StatusTest(ServerTest):
 
         self.assertEqual(former.metric("lamppost_kv_pair_undone_keys_total"), 2)
         self.assertRegex(other.cli("conflicts"), r"new .* after +- +\(no value\) +undo +open")
-        self.assertRegex(other.cli("conflicts", "old"), r"undone .* after\n +restored .* before\n +a former primary")
-        self.assertRegex(other.cli("explain", "old"), r"after  undone, back to  .* before  open")
-        self.assertIn("after  undone, back to  (no value)  open", other.cli("explain", "new", exit_codes=(1,)))
+        self.assertRegex(other.cli("conflicts", "old"), r"rolled back .* after\n +restored .* before\n +a former primary")
+        self.assertRegex(other.cli("explain", "old"), r"after  rolled back to  .* before  open")
+        self.assertIn("after  rolled back to  (no value)  open", other.cli("explain", "new", exit_codes=(1,)))
         other.cli("conflicts", "resolve", "new", "--keep", "loser")
         other.cli("conflicts", "resolve", "old", "--keep", "winner")
         wait_until_converged([former, other])
@@ -127,7 +127,7 @@ class StatusTest(ServerTest):
         start(former)
         wait_until_converged([former, other])
 
-        self.assertRegex(other.cli("conflicts", "jobs"), r"undone .* #0=d\n")
+        self.assertRegex(other.cli("conflicts", "jobs"), r"rolled back .* #0=d\n")
         self.assertEqual(other.call("LLEN", "jobs"), 3)
         other.cli("conflicts", "resolve", "jobs", "--keep", "loser")
         self.assertEqual(other.call("LRANGE", "jobs", 0, -1), [b"a", b"b", b"c", b"d"])
@@ -166,7 +166,7 @@ class ShapeTest(ServerTest):
         primary.stop()
         replica.stop()
         primary.start()
-        wait_for("the warning", lambda: "clients wait " in primary.log())
+        wait_for("the warning", lambda: "clients are waiting " in primary.log())
         texts += [primary.cli("status"), primary.cli("-o", "json", "status"), primary.log(), *primary.metrics()]
         self.assertEqual([text for text in texts if "redis" in text.lower()], [])
 

@@ -38,7 +38,7 @@ class LargeUndoTest(ServerTest):
         before = processor_ticks(former)
         former.thaw()
         former.cli("fault", "clear")
-        wait_for("the undo to begin", lambda: "undoes" in former.log())
+        wait_for("the undo to begin", lambda: "rolling back unacknowledged" in former.log())
         replies = []
         wait_for("the former primary to serve",
                  lambda: replies.append(former.call("INCR", "id")) or not is_refusal(replies[-1]))
@@ -64,7 +64,7 @@ class LargeUndoTest(ServerTest):
         wait_until_in_sync(other)
 
         former.start()
-        wait_for("the undo to begin", lambda: "undoes" in former.log())
+        wait_for("the undo to begin", lambda: "rolling back unacknowledged" in former.log())
         self.assertLess(former.peak_memory_bytes(), MEMORY_BYTES)
         former.kill()
         start(former)

@@ -118,12 +118,12 @@ class OutdatedTest(SnapshotTest):
         a.call("RPUSH", "jobs", "new")
         with router.cut(a, b):
             b.start()
-            self.assert_refused(b, "it lacks acknowledged writes")
+            self.assert_refused(b, "it is missing acknowledged writes")
             self.assertEqual(self.saved_jobs(b), [b"old", b"new"])
             a.kill()
-        self.assert_refused(b, "it lacks acknowledged writes")
+        self.assert_refused(b, "it is missing acknowledged writes")
         warning = run(b.address, "snapshot", "save", "--as-is", self.folder() / "x").stderr
-        self.assertIn("may be all that is left", warning)
+        self.assertIn("may be the last copy of the data", warning)
         self.assertEqual(self.saved_jobs(b, "--as-is"), [b"old"])
         wait_for("the force", lambda: run(b.address, "hand-over", "--force", "B", "--yes").returncode == 0)
         b.cli("snapshot", "rotate", self.folder())
@@ -149,8 +149,8 @@ class OutdatedTest(SnapshotTest):
 
 
 class RoomTest(SnapshotTest):
-    def mount(self, folder, disk_bytes, flags=0):
-        assert LIBC.mount(b"test", bytes(folder), b"tmpfs", flags, b"size=%d" % disk_bytes) == 0
+    def mount(self, folder, disk_bytes):
+        assert LIBC.mount(b"test", bytes(folder), b"tmpfs", 0, b"size=%d" % disk_bytes) == 0
 
     def setUp(self):
         all_private = 0x44000
@@ -159,7 +159,9 @@ class RoomTest(SnapshotTest):
 
     def leave_free(self, disk, free_bytes):
         remount = 32
-        self.mount(disk, shutil.disk_usage(disk).used + free_bytes, remount)
+        # The kernel refuses a size below the current usage, which the node may have raised since the measurement.
+        wait_for("the disk to shrink", lambda: LIBC.mount(
+            b"test", bytes(disk), b"tmpfs", remount, b"size=%d" % (shutil.disk_usage(disk).used + free_bytes)) == 0)
 
     def node_on(self, disk, *options):
         node = self.enterContext(RedisNode("A", *options))
@@ -198,14 +200,14 @@ class RoomTest(SnapshotTest):
 
         self.leave_free(disk, room_bytes + 24 * MIB)
         endless_copy = f"while head -c 100000 $1; do sleep 0.01; done >{disk}/copy"
-        self.assertIn("runs out of room", run(node.address, "snapshot", "rotate", backups, "--keep", "9", "--command",
+        self.assertIn("out of space", run(node.address, "snapshot", "rotate", backups, "--keep", "9", "--command",
                                               endless_copy).stderr)
 
     def test_backup_leaves_room_for_a_named_node_that_is_down(self):
         disk, node = self.small_disk(100 * MIB), self.enterContext(RedisNode("B"))
         start(node)
         node.cli("snapshot", "rotate", disk)
-        self.assertIn("the silent node at 127.0.0.1:1 possibly needs",
+        self.assertIn("the unreachable node at 127.0.0.1:1 possibly needs",
                       run(f"{node.address},127.0.0.1:1", "snapshot", "rotate", disk).stderr)
 
     def test_last_copy_survives_a_full_disk_and_can_be_saved_on_a_short_one(self):
@@ -238,14 +240,14 @@ class DeletedFilesTest(SnapshotTest):
         fill(a, "before")
         wait_for("A's directory to be gone", lambda: remove(a.data))
         wait_for("B to take over", lambda: wait_until_in_sync(a, b) is b)
-        self.assertRegex(health_of(b), "^Served, but not safe: A has no copy on its disk.*before any restart; B serves")
+        self.assertRegex(health_of(b), "^Degraded: A has no copy on its disk.*before any restart; B is the primary")
         wait_for("B to know", lambda: b.post(STATUS)["peers"][0].get("filesDeleted"))
         fill(b, "after")
         wait_for("A to run out of room", lambda: fill(b, "more") or b.roles().in_sync == {"B"})
         wait_for("B to name the cause", lambda: "A has no copy on its disk" in health_of(b))
         b.call("RPUSH", "jobs", "second")
         wait_for("B's directory to be gone", lambda: remove(b.data))
-        wait_for("B to notice", lambda: "Not served: A and B have no copy on their disks" in health_of(b))
+        wait_for("B to notice", lambda: "Unavailable: A and B have no copy on their disks" in health_of(b))
         wait_for("B to reject writes", lambda: "MISCONF" in str(b.call("DEL", "x")))
         for node in nodes:
             self.assertEqual(self.saved_jobs(node), [b"first", b"second"])

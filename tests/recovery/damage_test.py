@@ -20,9 +20,9 @@ from tests.support.three_hosts import three_hosts, wait_until_protected
 OPTIONS = "--scrub-interval", "1s", "--enable-faults"
 KEYS = 300
 VALUES_IN_A_BLOCK = 5
-KEEPS_STORE = "keeps its damaged store"
-OWES_WRITES = "keeps its damaged store and does not serve"
-SET_ASIDE = "a damaged store was set aside"
+KEEPS_STORE = "keeping the corrupt store"
+OWES_WRITES = "keeping the corrupt store and not serving"
+SET_ASIDE = "a corrupt store was quarantined"
 
 
 def value_of(name):
@@ -420,7 +420,7 @@ class WithWitnessTest(DamageTest):
         truncate_log(a, b"jobs")
         a.start()
         b.start()
-        wait_for_log(a, "may lack writes that the damage has destroyed")
+        wait_for_log(a, "may be missing writes that the corruption has destroyed")
         self.assert_refuses(b)
 
     def test_a_primary_with_a_truncated_log_replaces_its_store_once_its_peer_serves(self):

@@ -97,7 +97,7 @@ class Site(contextlib.ExitStack):
         self._bring_back(fates)
         self._await_safety()
         if not is_complete:
-            comforts = [text for text in self._heard if "nothing is lost" in text]
+            comforts = [text for text in self._heard if "no acknowledged write is lost" in text]
             assert not comforts, f"acknowledged writes are lost, but health has said: {comforts[0]}"
             assert commands or disaster.may_go_unnoticed(), "the pair has gone on without acknowledged writes"
         return f"{', '.join(commands) or 'no command'}; {'all writes are there' if is_complete else 'writes are lost'}"
@@ -170,14 +170,15 @@ class Site(contextlib.ExitStack):
         def is_served():
             node = self._any_running_node()
             said = self._ask_health(node).stdout
-            command = re.search(r"(Only if it is gone for good, run )?'(lamppost hand-over [^']+)'", said)
+            command = re.search(r"(Only if it is permanently lost, run )?'(lamppost hand-over [^']+)'", said)
             if command and (is_node_gone or not command[1]) and time.monotonic() >= patience_ends_s:
                 failure = self._type(node, command[2])
                 # The pair may have found its way since the verdict.
                 assert not failure or command[2] not in self._ask_health(node).stdout, f"{said}{failure}"
                 commands.extend([] if failure else [f"{command[2]} at {node.id}"])
             # A verdict can be out of date for as long as a dead node is not missed.
-            return said.startswith("Served") and node.pair_status().get("primary") and self._is_settled()
+            is_available = said.startswith(("Healthy", "Needs attention", "Degraded"))
+            return is_available and node.pair_status().get("primary") and self._is_settled()
 
         try:
             wait_for("the pair to serve", is_served, 2 * TIMEOUT_S)

@@ -23,7 +23,8 @@ class LossTest(WitnessTest):
         for node in survivor, emptied:
             for verb in "health", "status":
                 self.assertRegex(node.cli(verb, exit_codes=[NOT_SERVED]), f"(?s){loss}.*--force {survivor.id}")
-        self.assertIn(f"{survivor.id} has the data", self.failure_of(emptied, "hand-over", "--force", "--yes", emptied.id))
+        self.assertIn(f"{survivor.id} has the remaining data",
+                      self.failure_of(emptied, "hand-over", "--force", "--yes", emptied.id))
         self.assertIn(loss, self.failure_of(survivor, "hand-over", "--force", survivor.id))
         self.assertTrue(is_refusal(survivor.call("INCR", "id")))
         emptied.cli("hand-over", "--force", "--yes", survivor.id)
@@ -128,15 +129,15 @@ class FullSyncTest(LossTest):
         make_primary(b, [a, b])
         self.write_hashes(b, "o")
         a.kill()
-        wait_for("B to give A up", lambda: "stops waiting" in b.log())
+        wait_for("B to give A up", lambda: "no longer waiting" in b.log())
         self.write_hashes(b, "n")
         self.connect(b).pipeline("SET deleted 1", "DEL deleted")
         wait_for("B to collect the tombstone", lambda: "tombstones" not in b.post("lamppost.kv.v1.KvService/Status"))
 
         disk.delay(0.9)  # B sends only one window for each fsync.
-        starts = a.log().count("lacks the data")
+        starts = a.log().count("initial sync started")
         a.start()
-        wait_for("the full Sync to begin", lambda: a.log().count("lacks the data") > starts)
+        wait_for("the full Sync to begin", lambda: a.log().count("initial sync started") > starts)
         b.empty_disk()
         disk.delay(0)
         b.start()

@@ -49,7 +49,7 @@ class SettingsTest(ServerTest):
                                 [*common, "--redis-maxmemory", "2MiB", "--redis-sentinel-port", reserve_port()])
         for node in a, b:
             self.await_health(node, NEEDS_ATTENTION, ["B has --redis-sentinel-port, but A does not",
-                                                      "--redis-maxmemory is 1048576 bytes at A, but 2097152 bytes at B"])
+                                                      "--redis-maxmemory is 1048576 bytes on A, but 2097152 bytes on B"])
         a.stop()
         a.options[a.options.index("1MiB")] = "2MiB"
         a.options += ["--redis-sentinel-port", reserve_port()]
@@ -61,7 +61,7 @@ class SettingsTest(ServerTest):
         self.await_health(a, SAFE)
         users = user_line("app", "read,write", "other") + user_line("jobs", "read", "jobs")
         (b.folder / "access").write_text(users)
-        self.await_health(a, NEEDS_ATTENTION, ["the user app has other passwords or roles at A than at B",
+        self.await_health(a, NEEDS_ATTENTION, ["the user app has different passwords or roles on A than on B",
                                                "B has the user jobs, but A does not"])
         self.assertIsNone(re.search("sha256|[0-9a-f]{40}", str(a.json("status"))))
         (a.folder / "access").write_text("# The same users.\n" + "".join(
@@ -189,7 +189,8 @@ class RestoreTest(ServerTest):
         (a.data / "PREDECESSORS").write_text(cluster_id + "\n")
         with router.cut(a, b):
             a.start()
-            wait_for("B to stop serving", lambda: "Not served: B has the data from before a restore" in b.cli("status"))
+            wait_for("B to stop serving",
+                     lambda: "Unavailable: B has the data from before a restore" in b.cli("status"))
             wait_for("B to tell its clients the next step", lambda: "restore --join" in str(b.call("GET", "x")))
             self.assertNotIn("--force", b.call("GET", "x").text)
             wait_for("A to delete the file", lambda: not (a.data / "PREDECESSORS").exists())

@@ -82,7 +82,7 @@ class LostStoreTest(ServerTest):
         summary = b.json("rescue", self.store)
         self.assertEqual((summary["outcome"], summary["keys"]), ("merged", 2))
         self.assertEqual(a.json("rescue", self.store)["outcome"], "nothing_lacking")
-        self.assertIn("A lacks the writes of a rescue", b.log())
+        self.assertIn("A is missing the writes of a rescue", b.log())
         self.assertEqual(b.call("INCR", "ids"), 111)
         wait_until_protected(a, b)
         b.cut_power()
@@ -116,7 +116,8 @@ class LostStoreTest(ServerTest):
         self.connect(a).pipeline(MOVE, "LREM running 1 1")  # The job runs again, and finishes.
         a.stop()
         b.start()
-        wait_for("B to ask the witness", lambda: "has let A serve alone" in b.cli("health", exit_codes=[3, 9]))
+        wait_for("B to ask the witness",
+                 lambda: "has allowed A to run without a replica" in b.cli("health", exit_codes=[3, 9]))
         b.cli("rescue", self.store, self.folder() / "file", exit_codes=[3])
         a.start()
         wait_until_protected(a, b)
@@ -157,4 +158,4 @@ class LostStoreTest(ServerTest):
             self.assertEqual(differing_keys(contents(self.connect(node)), expected), [])
         self.assertEqual(self.connect(a).pipeline("INCR paid", "TTL session", "EXPIRETIME small:stream"),
                          [1101, -1, 9999999999])
-        self.assertRegex(b.cli("rescue", self.store), "lack nothing readable.*\nunreadable: 0 keys")
+        self.assertRegex(b.cli("rescue", self.store), "already have every readable write.*\nunreadable: 0 keys")

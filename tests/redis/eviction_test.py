@@ -189,10 +189,10 @@ class FullDiskTest(ServerTest):
         node, client = self.start_on_small_disk(LIMIT, DISK_BYTES // 4, POLICY, "allkeys-lru")
         logins = DISK_BYTES // 20 // VALUE_BYTES
         client.pipeline(*(("SET", f"login:{login}", os.urandom(VALUE_BYTES)) for login in range(logins)))
-        self.assertNotIn("has room for only", node.cli("status"))
+        self.assertNotIn("has space for only", node.cli("status"))
         with open(node.data / "other", "wb") as other:
             os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(node.data).free - DISK_BYTES // 4)
-            wait_for("health to warn", lambda: "has room for only" in node.cli("status"))
+            wait_for("health to warn", lambda: "has space for only" in node.cli("status"))
             os.posix_fallocate(other.fileno(), os.path.getsize(other.name), DISK_BYTES // 8)
             wait_for("a full disk", lambda: "MISCONF" in str(client.call("SET", "login:0", 1)))
         os.remove(other.name)

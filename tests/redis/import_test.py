@@ -86,7 +86,7 @@ class ImportTest(ServerTest):
             "huge-string": f"too large: a value has {20 * MIB + 1} bytes, more than {limit}",
             "huge-hash": f"too large: an element has more than {limit} bytes",
             "too-large-at-its-end": f"too large: a value has {limit + 1} bytes, more than {limit}",
-            "@db16/x": "a node has only the databases 0 to 15"})
+            "@db16/x": "Lamppost supports only the databases 0 to 15"})
         self.assertEqual((summary["keys_written"], self.target.call("KEYS", "*")), (1, [b"fits"]))
         self.assertLess(self.statistic("total_net_output_bytes"), 2.5 * limit)
         lower = self.imported("--value-bytes-max", "1000", exit_code=7)
@@ -127,7 +127,7 @@ class ImportTest(ServerTest):
             self.assertEqual(self.imported(exit_code=7, **url)["keys_written"], 1, url)  # The users differ.
         for url, message in [({}, "REDISCLI_AUTH"), ({"password": "guess"}, "WRONGPASS"),
                              ({"password": "secret", "path": "/17"}, "out of range"),
-                             ({"port": reserve_port()}, "no answer from Redis")]:
+                             ({"port": reserve_port()}, "no reply from Redis")]:
             result = self.run_import(**url)
             self.assertEqual(result.returncode, 3, url)
             self.assertIn(message, json.loads(result.stderr)["error"]["message"])

@@ -100,7 +100,7 @@ class LedgerTest(TwoPrimariesTest):
             self.b.pipeline("HDEL cart1 tea", "DEL cart2", "DEL count", "ZREM scores m")
             add(5)
         self.assertEqual(self.a.pipeline(*reads), [None] * 4)
-        self.assertRegex(self.cli("conflicts", "cart1"), r"lost .* tea=6\n(.*\n)* +added +6 at A")
+        self.assertRegex(self.cli("conflicts", "cart1"), r"lost .* tea=6\n(.*\n)* +added +6 on A")
         self.cli("conflicts", "resolve", "--prefix", "", "--keep", "loser")
         self.assertEqual(self.a.pipeline(*reads), [b"6"] * 4)
 

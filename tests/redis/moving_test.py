@@ -102,7 +102,7 @@ class FindingsTest(MovingTest):
                       found["maxmemory-policy allkeys-lru"])
         self.source.call("CONFIG", "SET", "maxmemory-policy", "volatile-lfu")
         self.assertRegex(self.findings("import", self.redis, "--dry-run")["maxmemory-policy volatile-lfu"],
-                         "--redis-maxmemory-policy volatile-lfu, which evicts .* least recently")
+                         "--redis-maxmemory-policy volatile-lfu, which evicts the least recently used")
 
     def test_dry_run_advises_no_policy_without_a_limit(self):
         self.source.pipeline("SET a 1", "CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory 1", "GET a",
@@ -123,7 +123,7 @@ class FindingsTest(MovingTest):
         found = self.findings("import", self.redis, "--dry-run")
         self.assertEqual(list(found)[-101:],
                          ["filter", *[f"log:{i}" for i in range(99, 0, -1)], "further large strings"])
-        self.assertIn("their number is 2", found["further large strings"])
+        self.assertIn("too; count: 2", found["further large strings"])
         self.node = self.start_node()
         self.move("import", self.redis)
 

@@ -232,7 +232,7 @@ class PauseTest(ClusterTest):
             time.sleep(PAUSE_S)
         self.assertEqual([accepted.read_until_closed(), unaccepted.read_until_closed()], [[], []])
         self.assertEqual(wait_for("the node to serve", lambda: [node.call("GET", "k")]), [None])
-        self.assertEqual(node.log().count("has stood still; closing"), 1)
+        self.assertEqual(node.log().count("was paused; closing"), 1)
 
     def test_at_the_primary(self):
         self.assert_discards_commands(self.start_cluster("AB")[0])

@@ -277,7 +277,7 @@ class ReplacementTest(SecretPairTest):
         (self.witness.folder / "secret").write_text(new)
         wait_for_health("has the cluster's secret")
         self.replace(self.witness, new)
-        wait_for_health("Served and safe")
+        wait_for_health("Healthy")
 
     def test_health_names_each_host_that_still_trusts_the_old_secret(self):
         def wait_for_health(pattern):
@@ -287,20 +287,20 @@ class ReplacementTest(SecretPairTest):
                         for node in self.nodes][-1]
 
         def follow_advice(server, name):
-            advice = wait_for_health(f"needs attention: {name} still trusts an old secret.*run '(.*?)' at {name}")[1]
+            advice = wait_for_health(f"Needs attention: {name} still trusts an old secret.*run '(.*?)' on {name}")[1]
             subprocess.run(advice.replace("/etc/lamppost/", ""), shell=True, cwd=server.folder, check=True)
 
         self.start_servers()
         (a, b), old, new = self.nodes, self.secret, new_secret()
         install(a, new + old)
-        wait_for_health("needs attention: A .*still trust.*First give every host the new secret")
+        wait_for_health("Needs attention: A .*still trust.*First give every host the new secret")
         for server in b, self.witness:
             install(server, new + old)
-        wait_for_health("needs attention: A, B and the witness still trust an old secret.*run 'sed")
+        wait_for_health("Needs attention: A, B and the witness still trust an old secret.*run 'sed")
         for server in a, self.witness:
             install(server, new)
         follow_advice(b, "B")
-        wait_for_health("^Served and safe")
+        wait_for_health("^Healthy")
         self.assertEqual((b.folder / "secret").read_text(), new)
 
         def add_record(cluster_id, record):
@@ -313,10 +313,10 @@ class ReplacementTest(SecretPairTest):
         install(self.witness, foreign + new)
         wait_for_health("the witness still trusts")
         add_record(2, "A/0000000000000001")
-        wait_for_health("^Served and safe")
+        wait_for_health("^Healthy")
         install(self.witness, foreign + old + new)
         follow_advice(self.witness, "the witness")
-        wait_for_health("^Served and safe")
+        wait_for_health("^Healthy")
         self.assertEqual((self.witness.folder / "secret").read_text(), derive("witness", foreign + new))
 
     def test_a_shared_witness_serves_each_cluster_that_it_has_a_line_for(self):

@@ -39,7 +39,7 @@ class TlsWitnessTest(TlsPairTest):
 
     def test_the_role_read_suffices_for_the_verdict(self):
         self.assertRegex(self.run_as("user-reader", self.replica, "health", "--wait", "60s"),
-                         "^Served and safe: .*the witness lets either go on alone")
+                         "^Healthy: .*automatic failover is ready")
 
     def test_the_witness_grants_a_claim(self):
         self.assertEqual(self.log_in(self.primary).call("SET", "k", "v"), "OK")
@@ -58,7 +58,7 @@ class TlsWitnessTest(TlsPairTest):
         client = self.log_in(survivor)
         self.assertEqual(client.call("SELECT", 0), "OK")
         for reply in client.pipeline("PING", "GET k", "DEL k", "PUBLISH c m", "DBSIZE"):
-            self.assert_error(reply, "LOADING .*the witness .* does not answer")
+            self.assert_error(reply, "LOADING .*the witness .* does not respond")
         lines = info(client)
         self.assertEqual((lines["lamppost_witness_protected"], lines.get("db0")), ("0", None))
         self.assert_error(self.connect(survivor).call("GET", "k"), "NOAUTH")

@@ -93,8 +93,9 @@ void TraceText::OnRefused(NodeIndex node, ClientIndex, uint64_t counter, uint64_
 
 void TraceText::OnCommitted(NodeIndex node, const kv::Output& output) {
   const std::string name = NodeId(node);
-  for (const std::string& note : output.notes) Line(absl::StrCat(name, " notes: ", note));
-  for (const std::string& text : output.warnings) Line(absl::StrCat(name, " warns: ", text));
+  for (const kv::LogEvent& event : output.log)
+    Line(absl::StrCat(name,
+                      event.level == kv::LogEvent::Level::kWarning ? " warns: " : " notes: ", event.Text()));
   const kv::Dictionary dictionary = kv::testing::DictionaryOf(output.batch);
   kv::RecordDecoder decoder(&dictionary);
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {

@@ -136,7 +136,7 @@ def same_roles(*nodes):
     yield
     after = [node.roles() for node in nodes]
     reasons = [f"{node.id}: {line}" for node in nodes for line in node.log().splitlines()
-               if re.search("epoch|stood still|stalled|disk is slow", line)]
+               if re.search("epoch|was paused|stalled|disk is slow", line)]
     assert after == before, "\n".join([f"the roles have changed from {before} to {after}", *reasons])
 
 

@@ -94,7 +94,7 @@ class WitnessTest(FailoverTest):
             self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)
             self.assertEqual(b.call("RPUSH", "jobs", "third"), 3)
             self.assertNotIn([b"first", "OK"], client.read_until_closed())
-            self.wait_until_refused(a, "does not answer")
+            self.wait_until_refused(a, "does not respond")
         self.assert_after_recovery(b, popped=None)
         make_primary(a, [a, b])
         self.assertEqual(a.call("LRANGE", "jobs", 0, -1), [b"first", b"second", b"third"])
@@ -114,7 +114,7 @@ class HistoryTest(WitnessTest):
             began_s = time.monotonic()
             self.assertEqual(client.call("SET", "lock", "A", "NX"), "OK")
             self.assert_time("from a cut until the primary serves", time.monotonic() - began_s, 5)
-            self.wait_until_refused(b, "has let A serve alone")
+            self.wait_until_refused(b, "has allowed A to run without a replica")
             self.assertEqual((record_at(w), Node.is_ready(a)), (["A"], True))
         self.assert_after_recovery(a, lock="A")
 
@@ -141,12 +141,12 @@ class HistoryTest(WitnessTest):
         a.call("SET", "k", "acknowledged")
         w.kill()
         b.kill()
-        self.wait_until_refused(a, f"the witness {w.url} does not answer")
+        self.wait_until_refused(a, f"the witness {w.url} does not respond")
         b.start()
         wait_for("A to serve with B", lambda: a.call("GET", "k") == b"acknowledged")
         wait_until_in_sync(a, b)
         b.stop()
-        self.wait_until_refused(a, f"the witness {w.url} does not answer")
+        self.wait_until_refused(a, f"the witness {w.url} does not respond")
         w.start()
         wait_for("A to serve alone", lambda: a.call("GET", "k") == b"acknowledged")
 
@@ -154,7 +154,7 @@ class HistoryTest(WitnessTest):
         a, b, _ = self.start_hosts("--failover-wait", "1s")
         self.let_a_serve_alone_and_die(self.freeze)
         b.thaw()
-        self.assert_stays_refused(b, "has let A serve alone")
+        self.assert_stays_refused(b, "has allowed A to run without a replica")
         a.start()
         self.assert_after_recovery(lock="A")
 
@@ -176,7 +176,7 @@ class FurtherHistoryTest(WitnessTest):
             with same_roles(a, b):
                 w.empty_disk()
                 for node in a, b:
-                    self.wait_for_problem(node, "does not answer")
+                    self.wait_for_problem(node, "does not respond")
                 self.assert_roles_stay(a, b)
                 self.assertEqual([client.call("PING") for client in clients], ["PONG"] * 2)
             make_primary(b, [a, b])
@@ -201,7 +201,7 @@ class FurtherHistoryTest(WitnessTest):
             self.assertEqual(b.call("SET", "k", "after the cut"), "OK")
         wait_for("the repair of the record", lambda: record_at(w) == ["A", "B"])
         self.assert_after_recovery(a, k="after the cut")
-        self.assertNotIn("serves alone", b.log())
+        self.assertNotIn("running without a replica", b.log())
 
     def test_a_primary_with_a_claim_serves_again_after_a_power_failure(self):
         disk = Disk(self.folder())
@@ -231,7 +231,7 @@ class FurtherHistoryTest(WitnessTest):
         a.kill()
         b.empty_disk()
         b.start()
-        self.assert_stays_refused(b, "may not serve")
+        self.assert_stays_refused(b, "cannot serve clients")
         a.start()
         self.assert_after_recovery(k="acknowledged")
 
@@ -273,7 +273,7 @@ class FurtherHistoryTest(WitnessTest):
                 node.cut_power()
         discard_dirty_pages(disk, a)
         a.start()
-        self.assert_stays_refused(a, "is about other data")
+        self.assert_stays_refused(a, "refers to a different store")
         self.assertEqual(a.own_value("y"), "100")
         b.start()
         self.assert_after_recovery(x="70", y="130")
@@ -299,11 +299,11 @@ class OperatorTest(WitnessTest):
         for node in a, b:
             self.assert_shown(node, ["A", "B"], "")
         w.kill()
-        self.assert_shown(a, [], f"the witness {w.url} does not answer: connection refused")
+        self.assert_shown(a, [], f"the witness {w.url} does not respond: connection refused")
         w.start()
         self.assert_shown(a, ["A", "B"], "")
         b.stop()
-        self.assert_shown(a, ["A"], "the other node does not answer")
+        self.assert_shown(a, ["A"], "the other node does not respond")
         b.start()
         self.assert_shown(a, ["A", "B"], "")
 
@@ -327,7 +327,7 @@ class OperatorTest(WitnessTest):
     def test_a_refusing_node_closes_its_connections_so_that_a_balancer_can_move_them(self):
         a, b, _ = self.start_hosts()
         with self.router.cut(a, b):
-            self.wait_until_refused(b, "has let A serve alone")
+            self.wait_until_refused(b, "has allowed A to run without a replica")
             began_s = time.monotonic()
             idle, busy = self.connect(b), self.connect(b)
             with self.assertRaises(ConnectionError):
@@ -341,7 +341,7 @@ class OperatorTest(WitnessTest):
     def test_a_refusing_node_runs_what_a_loading_redis_runs(self):
         a, b, _ = self.start_hosts()
         with self.router.cut(a, b):
-            self.wait_until_refused(b, "has let A serve alone")
+            self.wait_until_refused(b, "has allowed A to run without a replica")
             for command in ["SUBSCRIBE c", "PSUBSCRIBE c*", "SSUBSCRIBE c", "UNSUBSCRIBE", "PUBSUB NUMPAT", "ECHO x",
                             "CONFIG GET maxmemory", "TIME", "MONITOR", "SELECT 1", "WATCH k", "SLOWLOG LEN"]:
                 self.assertNotIsInstance(b.call(*command.split()), Error, command)
@@ -357,9 +357,10 @@ class OperatorTest(WitnessTest):
     def test_a_node_is_not_forced_while_the_operator_reaches_its_peer(self):
         a, b, _ = self.start_hosts()
         with self.router.cut(a, b):
-            self.wait_until_refused(b, "has let A serve alone")
-            self.assertIn(f"A still answers at {a.address}", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
-            self.assertRegex(self.failure_of(b, "hand-over", "B"), "B has no primary.*has let A serve alone")
+            self.wait_until_refused(b, "has allowed A to run without a replica")
+            self.assertIn(f"A still responds at {a.address}", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
+            self.assertRegex(self.failure_of(b, "hand-over", "B"),
+                             "B has no primary.*has allowed A to run without a replica")
             a.kill()
             self.assertIn("The witness names only A", self.failure_of(b, "hand-over", "--force", "B"))
             self.assertIn("name the surviving node", self.failure_of(b, "hand-over", "--force", "--yes", "A"))
@@ -368,7 +369,7 @@ class OperatorTest(WitnessTest):
     def test_a_forced_node_serves_until_an_emptied_peer_is_in_sync(self):
         a, b, w = self.start_hosts()
         a.call("SET", "k", "at both")
-        self.assertIn("still answers", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
+        self.assertIn("still responds", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
         self.let_a_serve_alone_and_die(DataNode.kill)
         w.kill()
         b.start()
@@ -392,7 +393,7 @@ class OperatorTest(WitnessTest):
         for server in w, a, b:
             server.kill()
         b.start()
-        self.wait_until_refused(b, "does not answer")
+        self.wait_until_refused(b, "does not respond")
 
 
 class SetUpTest(WitnessTest):
@@ -500,7 +501,7 @@ class SetUpTest(WitnessTest):
         with self.router.cut(a, b):
             for winner, loser in (a, b), (d, c):
                 self.wait_until_served(winner, f"from a cut until {winner.id} serves", 5)
-                self.wait_until_refused(loser, f"has let {winner.id} serve alone")
+                self.wait_until_refused(loser, f"has allowed {winner.id} to run without a replica")
             self.assertEqual([record_at(w, cluster_id_of(node)) for node in (a, d)], [["A"], ["D"]])
 
     def test_a_disk_of_another_pair_neither_merges_nor_serves_nor_stops_the_survivor(self):
@@ -536,8 +537,8 @@ class SetUpTest(WitnessTest):
         _, b, _ = self.start_hosts("--failover-wait", "1s")
         self.let_a_serve_alone_and_die(DataNode.kill)
         b.start()
-        self.wait_until_refused(b, "has let A serve alone")
+        self.wait_until_refused(b, "has allowed A to run without a replica")
         b.cli("member", "remove", "--yes", "--force", "A")
-        self.assert_stays_refused(b, "has let A serve alone")
+        self.assert_stays_refused(b, "has allowed A to run without a replica")
         restart(b)
-        self.assert_stays_refused(b, "has let A serve alone")
+        self.assert_stays_refused(b, "has allowed A to run without a replica")

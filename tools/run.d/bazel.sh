@@ -2,7 +2,7 @@
 # bazel: run Bazel with the compiler and the libraries of ./run, as in ./run bazel test //...
 #
 # usage: ./run bazel COMMAND [ARG…]
-# Installs what is missing, and passes all arguments to Bazel. Paths are relative to the project's folder.
+# Installs what is missing, and passes all arguments to Bazel. Paths are relative to the project's root directory.
 # Use it on systems such as Ubuntu 22.04, where Bazel, the compiler and the libraries come from conda-forge and are not
 # on the PATH. With Debian's packages, a plain `bazel` does the same.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"

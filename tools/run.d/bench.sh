@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# bench: measure both servers, beside Redis, etcd and others
+# bench: measure the throughput and latency of both servers, and compare them with Redis, etcd and others
 #
 # usage: ./run bench [--quick] [--json FILE] [OPTION…]      ./run bench --help lists all options
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them.
 # docs/reference/benchmarks.md explains the results. Redis and HAProxy are measured, too, if they are installed, and
 # Valkey and Kvrocks if micromamba can install them. The first run builds etcd from its Go module, which takes about
-# 3 minutes. The part bullmq needs Node.js 20 or later, with npm.
-# The run of that page takes about 30 minutes, and the defaults take more than twice as long.
+# 3 minutes. The bullmq benchmark needs Node.js 20 or later, with npm.
+# The run shown on that page takes about 30 minutes; a run with the default options takes more than twice as long.
 # The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # build: build the programs into dist/
 #
-# usage: ./run build [--edit FOLDER]… [LABEL…]
+# usage: ./run build [--edit DIRECTORY]… [LABEL…]
 # Installs missing packages. Without labels, it builds lamppost-kv, lamppost-rpc and lamppost; with labels, those
 # Bazel targets, which must be programs.
-# --edit FOLDER compiles each file of the folder's libraries by itself and without optimization, and leaves Bazel
-# running. The first such build compiles these files; after that, an edit compiles only its own file.
+# --edit DIRECTORY compiles each file of the directory's libraries separately and without optimization, and leaves Bazel
+# running. The first such build compiles all of these files; later builds recompile only the files that you edit.
 # All verbs keep compiled files in ~/.cache/lamppost/build-cache, and empty it when it exceeds 6 GiB.
 # LAMPPOST_BUILD_CACHE=DIRECTORY moves it to DIRECTORY/build-cache, and LAMPPOST_BUILD_CACHE=off turns it off.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
@@ -15,7 +15,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
 options=(--config=opt)
 while [ "${1:-}" = --edit ]; do
   folder=$(realpath --relative-base="$LAMPPOST_TOP" -- "${2:-}" 2>/dev/null) && [ -d "$folder" ] &&
-    [[ $folder != [./]* ]] || die "--edit needs a folder of the project, such as services/kv/core/store"
+    [[ $folder != [./]* ]] || die "--edit needs a directory of the project, such as services/kv/core/store"
   # A subfolder may be part of the library above it.
   while [ -z "$(find "$folder" -name BUILD.bazel)" ] && [[ $folder == */* ]]; do folder=${folder%/*}; done
   mapfile -t -O ${#options[@]} options < <(find "$folder" -name BUILD.bazel -printf '--define=edit.%h=true\n' | sort)

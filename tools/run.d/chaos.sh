@@ -1,22 +1,23 @@
 #!/usr/bin/env bash
-# chaos: test real nodes with crashes, cut and slow links, and full or wiped disks
+# chaos: test real nodes with crashes, network partitions, slow links, and full or wiped disks
 #
 # usage: ./run chaos [--minutes M] [OPTION…]        ./run chaos --help lists all options
 #        ./run chaos --witness [--minutes M] [--seed N]
 #        ./run chaos --long [--witness] [--minutes M] [--archive FILE] [OPTION…]
-# Installs missing packages, builds, and lets clients read and write at three or five nodes while processes,
-# links and disks fail. Then it ends all faults and checks all responses that the clients received. As root, every
+# Installs missing packages, builds, and lets clients read and write on three or five nodes while processes,
+# links and disks fail. Then it clears all faults and checks all responses that the clients received. As root, every
 # node has its own network namespace; otherwise the links run through proxies on loopback. One run takes 60 seconds;
 # --minutes M repeats runs with other seeds and settings. A failed run prints the command that repeats it and keeps
 # its history in chaos-out/, or in the file given with --history. Exit status 0: all runs passed.
 #
-# --witness lets a pair and its witness lose disks and hosts, for 60 seconds or for M minutes. An operator runs each
-# command that `lamppost health` prints. The run fails unless that gets the pair back, or if `health` hides a loss.
+# --witness destroys disks and hosts of a pair and its witness, for 60 seconds or for M minutes. A simulated operator
+# runs each command that `lamppost health` prints. The run fails if the pair does not recover, or if `health` does not
+# report lost data.
 #
 # --long is one continuous run of two nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
-# over gRPC and at the Redis primary, where scripts also work on a queue and on a hash of a million fields. The run
-# fails if a write is lost, or if memory or disk usage does not level off. With --witness, a third node is their
-# witness, and no id may be given twice.
+# over gRPC and on the primary's Redis port, where scripts also work on a queue and on a hash of a million fields. The
+# run fails if a write is lost, or if memory or disk usage does not level off. With --witness, a third node is their
+# witness, and no id may be issued twice.
 # It tests the archive that ./run package builds, or FILE. A failed run keeps the nodes' logs and data in chaos-out/.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # coverage: report the lines that the unit tests and the simulators reach
 #
-# usage: ./run coverage [--seeds N] [FOLDER…]
-# Compiles the folders with counters, and reuses all other object files of ./run test. The default folders are
+# usage: ./run coverage [--seeds N] [DIRECTORY…]
+# Compiles the directories with coverage counters, and reuses all other object files of ./run test. The defaults are
 # services/clock, services/kv/core and services/rpc/core. Runs the unit tests that use them, N seeds of each simulator
-# that uses them (default: 150), and the stored plans. Prints a summary by folder, and the largest parts that nothing
-# has run. .cache/coverage/FILE.txt shows how often each line of FILE has run; ##### means never.
+# that uses them (default: 150), and the stored plans. Prints a summary by directory, and the largest blocks that
+# never ran. .cache/coverage/FILE.txt shows how often each line of FILE has run; ##### means never.
 # Only .cc files count, because the tests have their own copies of inline functions, without counters.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -22,7 +22,7 @@ while [ $# -gt 0 ]; do
       ;;
     -*) no_options "$0" "$1" ;;
     *)
-      [[ $1 =~ ^(services|clients)(/|$) && -d $1 ]] || die "$1 is no folder of services or clients; try services/clock"
+      [[ $1 =~ ^(services|clients)(/|$) && -d $1 ]] || die "$1 is not a directory in services or clients; try services/clock"
       folders+=("${1%/}")
       ;;
   esac
@@ -41,7 +41,7 @@ at_exit rm -rf "$counters"
 flags='--coverage,-fprofile-update=prefer-atomic,-fprofile-filter-files=[.]cc$,-O1,-fno-early-inlining'
 options=(--config=opt --linkopt=--coverage "--sandbox_writable_path=$counters")
 libraries=$(run_bazel query "attr(testonly, 0, kind(cc_library, set($(printf '//%s/... ' "${folders[@]}"))))")
-[ -n "$libraries" ] || die "${folders[*]} has no library of its own; name the folder with the BUILD file"
+[ -n "$libraries" ] || die "${folders[*]} has no library of its own; name the directory with the BUILD file"
 for package in $(cut -d : -f 1 <<<"$libraries" | sort -u); do
   mkdir -p "$counters/${package#//}"
   options+=("--per_file_copt=^$package:,-_test\\.@$flags,-dumpdir,$counters/${package#//}/")

@@ -5,7 +5,7 @@
 # Installs missing packages, builds, starts nodes A, B and C on loopback (ports 8000 to 8002, or the next free
 # ones), runs ten scenarios, one with a function server, one with a pair and its witness, and two with redis-cli,
 # checks every result, and stops all processes. With --keep it leaves three empty nodes running, and shows how to use
-# them, first in a browser. Logs, data and drawings are in demo-out/. Exit status 0: every result was as promised.
+# them, first in a browser. Logs, data and drawings are in demo-out/. Exit status 0: every result was as expected.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/libraries.sh"
@@ -41,14 +41,14 @@ put() {
   local answer
   act "lamppost --node $(url "$1") put $2 $3"
   answer=$(ask "$1" put "$2" "$3") || die "node $1 did not accept the write"
-  tell "$1 answers: $answer"
+  tell "$1 responds: $answer"
 }
 
 # expect NODE KEY VALUE: waits up to five seconds for the value, and shows it with its version.
 expect() {
   local version
-  wait_until 5 "$2 = $3 at node $1" has "$1" "$2" "$3"
-  version=$(version_of "$1" "$2") || die "node $1 does not have $2 any more"
+  wait_until 5 "$2 = $3 on node $1" has "$1" "$2" "$3"
+  version=$(version_of "$1" "$2") || die "node $1 no longer has $2"
   see "node $1: $2 = $3   version $version"
 }
 
@@ -65,7 +65,7 @@ show_equal_hashes() {
 }
 
 scenario_start() {
-  scene 'Three nodes; each accepts writes, and none is the leader'
+  scene 'Leaderless, asynchronous replication: three nodes, and each of them accepts writes'
   local node
   for node in "${NODES[@]}"; do
     act "lamppost-kv --id $node --port ${PORT[$node]} --peers $(peers_of "$node") --enable-faults --tombstone-retention 0"
@@ -102,28 +102,28 @@ scenario_crash() {
   ask_within 60s A load "$OUT/items.jsonl" >/dev/null
   ask B del x >/dev/null
   keys=$(status_field A keys)
-  tell "A has $keys keys. C is down, so A and B keep the tombstone of x for it:"
+  tell "A has $keys keys. C is down, so A and B keep the tombstone of x until C returns:"
   wait_until 10 'B to receive the deletion' has_tombstones B 1
   see 'node B: 1 tombstone; garbage collection is blocked by C'
-  act 'C starts again with its old data'
+  act 'C restarts with its old data'
   start C
-  wait_until 30 "item-$count at C" has C "item-$count" "value $count"
+  wait_until 30 "item-$count on C" has C "item-$count" "value $count"
   show_equal_hashes
   is_absent C x || die 'node C does not report that x is deleted'
   see 'node C: x is deleted there too'
   for node in "${NODES[@]}"; do
     wait_until 20 "node $node to collect the tombstone" has_tombstones "$node" 0
     keys=$(status_field "$node" keys)
-    see "node $node: $keys keys, 0 tombstones: all nodes have the deletion, so its tombstone is collected"
+    see "node $node: $keys keys, 0 tombstones: all nodes have the deletion, so the tombstone is garbage collected"
   done
 }
 
 scenario_session() {
   local answer
-  scene 'E. A session, which reads its own write at another node, and a value that expires'
+  scene 'E. Read-your-writes with a session on another node, and a value that expires'
   act "lamppost --node $(url A) put cart apples --session session.json --replicas 2"
   answer=$(ask A put cart apples --session "$OUT/session.json" --replicas 2) || die 'A did not accept the write'
-  tell "A answers: $answer"
+  tell "A responds: $answer"
   act "lamppost --node $(url C) get cart --session session.json"
   [ "$(ask C get cart --session "$OUT/session.json")" = apples ] || die 'C returned older data than the session'
   see 'node C: cart = apples; it waited for the write if necessary'
@@ -202,5 +202,5 @@ if [ "$keep" = yes ]; then
   show_usage_of_nodes
   PID=() RPC_PID=''
 else
-  scene 'Done: every result was as promised. All processes are stopped.'
+  scene 'Done: every result was as expected. All processes are stopped.'
 fi

@@ -10,7 +10,7 @@
 #   --input FILE  run a single input, for example a finding
 #
 # Installs missing packages (clang with libFuzzer), builds the targets in tests/fuzz and runs them on all
-# processors. The corpus grows in .cache/fuzz/corpus. Findings are saved in .cache/fuzz/findings, and the summary
+# CPU cores. The corpus grows in .cache/fuzz/corpus. Findings are saved in .cache/fuzz/findings, and the summary
 # prints the command that repeats each one. The last line is "N passed, N failed".
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -3,8 +3,8 @@
 #
 # usage: ./run playground
 # Installs Emscripten, and compiles the replication core to WebAssembly. Open dist/playground/index.html from the
-# disk, or copy the folder to any web server. The first run takes about 5 minutes. docs/labs/teaching.md describes the
-# page.
+# disk, or copy the directory to any web server. The first run takes about 5 minutes. docs/labs/teaching.md describes
+# the page.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 

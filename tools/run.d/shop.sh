@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# shop: start a web shop on two nodes, and let you kill a node or cut the link
+# shop: start a web shop on two nodes, and let you kill a node or partition the network
 #
 # usage: ./run shop [--witness]
-# Builds, installs the Python libraries of deploy/shop into .cache/, and starts two nodes on loopback. Each gets the site
-# and a worker. Also starts the console. Reads commands from standard input, and stops everything at its end. Logs and
-# data are in demo-out/shop/.
-#   --witness  also start a witness, so that only one node serves during a cut
+# Builds, installs the Python libraries of deploy/shop into .cache/, and starts two nodes on loopback. Each node gets a
+# web site and a worker. Also starts the console. Reads commands from standard input, and stops everything at the end
+# of the input. Logs and data are in demo-out/shop/.
+#   --witness  also start a witness, so that only one node serves during a network partition
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
@@ -67,7 +67,7 @@ is_listening() { ! port_is_free "$1"; }
 toggle_node() {
   if [ -n "${PID[$1]:-}" ]; then
     end "$1" KILL
-    echo "Node $1 is killed."
+    echo "Node $1 has been killed."
   else
     start_node "$1"
     wait_until 60 "node $1 to start" is_serving "$1"
@@ -82,12 +82,12 @@ toggle_link() {
   elif [ "$is_cut" = no ]; then
     ask_within 10s A fault cut A B >/dev/null
     is_cut=yes
-    echo "The link is cut."
+    echo "The nodes are partitioned."
   else
     ask_within 10s A fault clear >/dev/null
     is_cut=no
     revive_workers
-    echo "The link is back."
+    echo "The partition has healed."
   fi
 }
 
@@ -121,7 +121,7 @@ echo "Console:  $(grep -o 'http[^ ]*' "$OUT/console.log")"
 
 nodes='a or b'
 [ "$has_witness" = no ] || nodes='a, b or w (the witness)'
-commands="Type $nodes to kill or start that node, cut to cut or mend the link, or quit."
+commands="Type $nodes to kill or start that node, cut to create or heal a network partition, or quit."
 echo "$commands"
 while read -r command; do
   case ${command,,} in

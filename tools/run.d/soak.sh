@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# soak: simulate clusters, pairs or function servers with faults, one for each seed
+# soak: run deterministic simulations of clusters, pairs or function servers with faults, one for each seed
 #
 # usage: ./run soak [--seeds N] [--minutes M] [--first SEED] [--jobs J] [--shape cluster|pair|witness]
 #        ./run soak --replay SEED|FILE [--brief]      run one seed and print all events
 #                   [--draw FILE [--from-ms N] [--until-ms N]]   and draw it: .svg .html .shiviz .jsonl .playground
 #        ./run soak --shrink SEED|FILE [--out FILE]   make a failed run as small as possible
 #        ./run soak --functions [OPTION…]             function servers instead of nodes
-#        ./run soak --sanitize [--functions] …        with AddressSanitizer and UBSan in the pure folders
+#        ./run soak --sanitize [--functions] …        with AddressSanitizer and UBSan in the I/O-free code
 #        ./run soak [--functions] --help              list all options
-# Installs missing packages, builds, and runs 1,000 seeds on all processors. docs/internals/testing.md describes the
+# Installs missing packages, builds, and runs 1,000 seeds on all CPU cores. docs/internals/testing.md describes the
 # faults and the checks. The summary shows how often each fault and each check occurred. Exit status 0: no check failed.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -4,10 +4,10 @@
 # usage: ./run test [--extended | --all]
 # Installs missing packages and runs, also after a failure:
 #   1. the tests of `bazel test //...`: //:unit_tests, //:labs, which includes grpcurl, and //:smoke_tests;
-#      the simulator plays ten seeds of each shape
+#      the simulator runs ten seeds of each mode
 # --extended adds the other steps that CI runs (about 30 minutes in all on 2 cores):
 #   2. the checks of ./run lint
-#   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and fail-overs
+#   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and failovers
 #      of a pair, whose histories Porcupine checks
 #   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
@@ -18,8 +18,8 @@
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
 #      ./run package again, with identical results; clusters with nodes of both builds
-#   9. a build that compiles each file by itself
-#  10. all unit tests and the main tests with real processes, with the sanitizers in all files; the pure folders, the
+#   9. a build that compiles each file separately
+#  10. all unit tests and the main tests with real processes, with the sanitizers in all files; the I/O-free code, the
 #      shorter Python tests and some seeds of each simulator with GCC's sanitizers
 #  11. every fuzz target for 30 seconds or 20,000 inputs
 # The tests always run; only the build is cached (./run build -h).
@@ -175,7 +175,7 @@ if [ "$scope" = --all ]; then
   step "second package, and nodes of both builds" package_again
   read -r -a targets < <(all_targets)
   # The option includes all manual targets. But only clang can link the fuzzer, and a precompiled header is no library.
-  step "each file by itself" run_bazel build --config=separate --keep_going --build_manual_tests -- "${targets[@]}" \
+  step "each file separately" run_bazel build --config=separate --keep_going --build_manual_tests -- "${targets[@]}" \
     -//tests/fuzz:fuzz -//third_party/precompiled/...
   # With the sanitizers, tests take up to ten times as long.
   run_bazel_tests "tests with sanitizers" run_bazel_with_clang "${targets[*]}" "by_name noasan" --config=fuzz \
@@ -185,7 +185,7 @@ fi
 # Last, because these programs replace those of --config=opt.
 if [ "$scope" = --all ]; then
   python_tests=(//tests/{cli,operations,pair,recovery,redis,security,witness}:all)
-  run_bazel_tests "pure folders and Redis port with sanitizers" run_bazel \
+  run_bazel_tests "I/O-free code and Redis port with sanitizers" run_bazel \
     "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all ${python_tests[*]}" \
     "by_name noasan long_with_asan" --config=asan --test_timeout=1800 --local_test_jobs=HOST_CPUS
   step "soak with sanitizers" soak_with_sanitizers

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# upgrade: test a rolling upgrade from an older package, and the way back, under load
+# upgrade: test a rolling upgrade from an older package, and the downgrade, under load
 #
 # usage: ./run upgrade OLD_PACKAGE
 # Starts clusters of two and three nodes from OLD_PACKAGE, a Debian package or a tar archive. Replaces one node after
-# the other with this checkout's package (or with $PACKAGE), and then goes back. No request of the retrying clients may
+# the other with this checkout's package (or with $PACKAGE), and then downgrades. No request of the retrying clients may
 # fail, and every node must have every acknowledged write. Installs neither package.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

@@ -27,7 +27,7 @@ namespace {
 void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
   CLI::App* member = app->add_subcommand("member", "List, add and remove members of the cluster");
   member->require_subcommand(1);
-  CLI::App* list = member->add_subcommand("list", "List the members, removed ones included");
+  CLI::App* list = member->add_subcommand("list", "List the members, including removed members");
   list->final_callback([arguments] { arguments->action = MemberAction::kList; });
 
   CLI::App* add = member->add_subcommand("add", "Add a node to the cluster");
@@ -38,8 +38,8 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
       ->type_name("ID");
   add->final_callback([arguments] { arguments->action = MemberAction::kAdd; });
   add->footer(
-      "Start the new node with the present members as its --peers. It copies their data while writes "
-      "continue.");
+      "Start the new node with the current members as its --peers. It copies their data (initial sync) while "
+      "writes continue.");
 
   CLI::App* remove = member->add_subcommand("remove", "Remove a node from the cluster");
   remove->add_option("ID", arguments->node_id, "The node's --id")->required();
@@ -50,34 +50,35 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
       "Remove the node even if it is responding; writes that it has not replicated yet are lost");
   remove->final_callback([arguments] { arguments->action = MemberAction::kRemove; });
   remove->footer(
-      "The node can return with an empty data directory and 'member add'. Before you empty it, check "
-      "with\n'lamppost status' that another member has the keys.");
+      "The node can return with an empty data directory and 'member add'. Before you empty the directory, "
+      "check with 'lamppost status' that another member has the keys.");
 
-  CLI::App* hand_over = app->add_subcommand("hand-over", "Make a node the primary of its pair");
+  CLI::App* hand_over =
+      app->add_subcommand("hand-over", "Make a node the primary of its pair (a switchover)");
   hand_over
       ->add_option("NODE", arguments->node_id,
                    "The --id of a node that is in sync, or of the survivor with --force")
       ->required();
   CLI::Option* force = hand_over->add_flag_callback(
       "--force", [arguments] { arguments->force = client::Force::kYes; },
-      "Let NODE serve although it may lack writes, because the other node or its disk is gone for good; "
-      "writes that only the other node had are lost");
+      "Force a failover to NODE even though it may be missing writes; use it if the other node or its disk "
+      "is permanently lost. Writes that only the other node had are lost");
   hand_over
       ->add_flag_callback(
           "--yes", [arguments] { arguments->confirmation = Confirmation::kGiven; },
           "Skip the confirmation of --force")
       ->needs(force);
-  hand_over->footer("Without --force, no write is lost. The connections of a Redis port close.");
+  hand_over->footer("Without --force, no write is lost. Connections to the Redis port are closed.");
 }
 
 void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {
   CLI::App* scenario =
       app->add_subcommand("scenario", "Inject faults into a cluster or pair, and check its guarantees");
   scenario
-      ->add_option("NAME", arguments->name,
-                   "A: delayed replication; B: two disconnected nodes write the "
-                   "same key; C: an outage of one node; all: these three; failover: a pair loses its "
-                   "primary, and a client retries")
+      ->add_option(
+          "NAME", arguments->name,
+          "A: delayed replication; B: two nodes write the same key during a network partition; C: "
+          "an outage of one node; all: these three; failover: a pair loses its primary, and a client retries")
       ->required()
       ->check(CLI::IsMember({"A", "B", "C", "all", "failover"}))
       ->type_name("A|B|C|all|failover");
@@ -86,37 +87,38 @@ void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {
                    "Draw each scenario as DIR/scenario-NAME.svg, .html, .shiviz and .jsonl")
       ->type_name("DIR");
   scenario->footer(
-      "Needs nodes that were started with --enable-faults: three members, or for failover a pair with a\n"
-      "witness. That scenario changes the primary. Writes keys that begin with scenario/.\n"
-      "At the end, deletes these keys and removes its faults. Exit code 3: the scenario could not run, or a\n"
-      "guarantee was violated.");
+      "The nodes must have been started with --enable-faults. Scenarios A, B and C need three members. The "
+      "failover scenario needs a pair with a witness, and changes the primary. Each scenario writes keys "
+      "that begin with scenario/. At the end, it deletes these keys and removes its faults. Exit code 3: the "
+      "scenario could not run, or a guarantee was violated.");
 }
 
 void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments) {
-  CLI::App* console = app->add_subcommand("console", "Show the cluster in a browser, and change it there");
+  CLI::App* console = app->add_subcommand("console", "Monitor and manage the cluster in a browser");
   console->add_option("--listen", arguments->listen, "Serve the page at this address")
       ->type_name("ADDRESS")
       ->capture_default_str();
   console->add_flag_callback(
       "--read-only", [arguments] { arguments->access = ConsoleAccess::kReadOnly; },
-      "Reject all changes of the cluster");
+      "Reject all changes to the cluster");
   console->add_flag("--open", arguments->opens_browser, "Open the page with $BROWSER or xdg-open");
   console
       ->add_option("--metrics", arguments->metrics,
-                   "Read errors, commits, memory and the expiry of certificates from these "
+                   "Read error counts, commits, memory usage and certificate expiry from these "
                    "--metrics-port addresses, such as A=127.0.0.1:9100,B=127.0.0.1:9101")
       ->delimiter(',')
       ->type_name("LIST");
   console->footer(
-      "Runs until interrupted. The page has the rights of this command, so its address contains a secret.");
+      "Runs until interrupted. The page has the same permissions as this command, so its URL contains a "
+      "secret.");
 }
 
 constexpr char kRestoreFooter[] =
     "Works without a running node. Verifies the whole file before it creates anything. The restored\n"
-    "node starts a new cluster, which the nodes of the old one cannot join. Restore the snapshot at one\n"
+    "node starts a new cluster, which the old cluster's nodes cannot join. Restore the snapshot on one\n"
     "node only, and start the others with empty data directories.\n"
     "With --same-cluster, the node joins the snapshot's cluster like a node that was offline: it receives\n"
-    "the writes that it lacks, and keys that were deleted in the meantime stay deleted.";
+    "the writes that it is missing, and keys that were deleted in the meantime stay deleted.";
 
 void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   CLI::App* snapshot = app->add_subcommand("snapshot", "Save, verify and restore backups");
@@ -131,29 +133,31 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
                    "The file to create, or to replace once the snapshot is verified; - writes to stdout")
       ->required();
   save->add_flag("--as-is", arguments->is_as_is,
-                 "Save the named node even if it lacks writes or has unconfirmed ones, as a last resort");
-  CLI::App* rotate =
-      add("rotate", "Save a snapshot into a folder, and delete the oldest ones", SnapshotAction::kRotate);
-  rotate->add_option("DIR", arguments->file, "The folder of the backups")
+                 "Save the named node's data even if it is missing writes or has unconfirmed writes; use it "
+                 "only as a last resort");
+  CLI::App* rotate = add("rotate", "Save a snapshot in a directory, and delete the oldest snapshots",
+                         SnapshotAction::kRotate);
+  rotate->add_option("DIR", arguments->file, "The backup directory")
       ->required()
       ->check(CLI::ExistingDirectory.description(""));
-  rotate->add_option("--keep", arguments->keep, "Keep the newest N backups that have keys")
+  rotate->add_option("--keep", arguments->keep, "Keep the newest N backups that contain keys")
       ->envname("LAMPPOST_BACKUP_KEEP")
       ->type_name("N")
       ->capture_default_str();
   rotate
       ->add_option("--command", arguments->command,
-                   "Run CMD with sh -c for the new backup, whose path is $1 or else the last argument")
+                   "Run CMD with sh -c after the backup is saved; the backup's path is $1, or is appended as "
+                   "the last argument if CMD does not use it")
       ->envname("LAMPPOST_BACKUP_COMMAND")
       ->type_name("CMD");
   rotate
       ->add_option("--command-timeout", arguments->command_timeout,
-                   "End CMD and count the backup as failed after DURATION, such as 30m")
+                   "Terminate CMD after DURATION, such as 30m, and treat the backup as failed")
       ->envname("LAMPPOST_BACKUP_COMMAND_TIMEOUT")
       ->type_name("DURATION")
       ->capture_default_str();
   rotate->footer(
-      "The daily backup runs this command. A node with --backup-dir DIR reports if it has failed.");
+      "The daily backup runs this command. A node started with --backup-dir DIR reports a failed backup.");
   CLI::App* verify = add("verify", "Verify a snapshot file and show its contents", SnapshotAction::kVerify);
   verify->add_option("FILE", arguments->file, "The snapshot; - reads stdin")->required();
   CLI::App* restore =
@@ -169,7 +173,7 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
       ->type_name("NAME");
   restore
       ->add_flag("--same-cluster", arguments->is_same_cluster,
-                 "Return the node to the snapshot's cluster, whose other members still have their data")
+                 "Rejoin the snapshot's cluster, whose other members still have their data")
       ->excludes("--cluster");
   restore->footer(kRestoreFooter);
 }
@@ -187,9 +191,9 @@ A line can also set a whole map or set, as in load, or change one:
   {"event":"update_map","key":"x","put":{"a":"1"},"remove":["b"]}
   {"event":"update_map","key":"x","increment":{"n":5}}
   {"event":"update_set","key":"x","add":["a"],"remove":["b"]}
-A line can have a condition, which is no lock in a cluster:
+A line can have a condition, which is not a lock in a cluster:
   "if_absent":true, "if_present":true, "if_version":"17@A.1" or "if_value":"10"
-A line can also only check a key:
+A line can also check a key without changing it:
   {"event":"check","key":"x","if_value":"10"}
 A batch has 1 to 1000 lines with distinct keys; use load for more.)";
 
@@ -273,7 +277,7 @@ void AddReplicasOption(CLI::App* verb, RawArguments* raw) {
 void AddRequestIdOption(CLI::App* verb, RawArguments* raw) {
   verb->add_option(
           "--request-id", raw->arguments.request_id,
-          absl::StrCat("Set the request id; reuse that of an earlier ", verb->get_name(), " to retry it"))
+          absl::StrCat("Set the request id; reuse the id of an earlier ", verb->get_name(), " to retry it"))
       ->type_name("ID");
 }
 
@@ -296,25 +300,25 @@ enum class Conditions { kVersion, kPresent, kAbsent };
 void AddConditionOptions(CLI::App* verb, Conditions offered, RawArguments* raw) {
   verb->add_option_function<std::string>(
           "--if-version", [raw](const std::string& version) { raw->if_version = version; },
-          "Write only if the key has VERSION, such as 17@A.1; no lock in a cluster")
+          "Write only if the key has VERSION, such as 17@A.1; not a lock in a cluster")
       ->type_name("VERSION");
   verb->add_option_function<std::string>(
           "--if-value",
           [raw](const std::string& value) {
             raw->arguments.condition = client::IfValue(client::DataValue(value));
           },
-          "Write only if the key has exactly VALUE; no lock in a cluster")
+          "Write only if the key has exactly VALUE; not a lock in a cluster")
       ->type_name("VALUE")
       ->excludes("--if-version");
   if (offered == Conditions::kVersion) return;
   verb->add_flag_callback(
           "--if-present", [raw] { raw->arguments.condition = client::IfPresent(); },
-          "Write only if the key has a value; no lock in a cluster")
+          "Write only if the key has a value; not a lock in a cluster")
       ->excludes("--if-version", "--if-value");
   if (offered == Conditions::kPresent) return;
   verb->add_flag_callback(
           "--if-absent", [raw] { raw->arguments.condition = client::IfAbsent(); },
-          "Write only if the key has no value; no lock in a cluster")
+          "Write only if the key has no value; not a lock in a cluster")
       ->excludes("--if-version", "--if-value", "--if-present");
 }
 
@@ -340,8 +344,8 @@ void AddIncrementOptions(CLI::App* verb, RawArguments* raw) {
 void AddDeleteVerb(CLI::App* app, RawArguments* raw) {
   CLI::App* del = app->add_subcommand("del", "Delete a key, or all keys with a prefix");
   del->add_option("KEY", raw->arguments.key);
-  CLI::Option* prefix =
-      del->add_option("--prefix", raw->arguments.prefix, "Count the keys with PREFIX, ask, and delete them");
+  CLI::Option* prefix = del->add_option("--prefix", raw->arguments.prefix,
+                                        "Count the keys with PREFIX, ask for confirmation, and delete them");
   del->add_flag_callback(
          "--yes", [raw] { raw->arguments.confirmation = Confirmation::kGiven; },
          "Skip the confirmation of --prefix")
@@ -365,7 +369,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   AddGuardOption(put, raw);
   AddWriteOptions(put, raw);
   CLI::App* get = AddKeyVerb(app, "get", "Print a key's value", raw);
-  AddTtlOption(get, "--ttl", "Also renew the key: expire it after DURATION, such as 30m", raw);
+  AddTtlOption(get, "--ttl", "Also reset the key's expiry to DURATION, such as 30m", raw);
   get->add_option("--limit", raw->limit, "Print only the first N elements of a list, sorted set or stream")
       ->check(CLI::PositiveNumber)
       ->type_name("N");
@@ -374,8 +378,8 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value", raw);
   AddIncrementOptions(incr, raw);
   incr->footer(
-      "Concurrent increments at several nodes all count. A key without a value counts from 0.\n"
-      "In a cluster, the command uses only the first node if it has --request-id.");
+      "Concurrent increments on different nodes are all counted. A missing key starts at 0. In a cluster, a "
+      "command with --request-id uses only the first node.");
   CLI::App* write = app->add_subcommand("write", "Change several keys atomically");
   write->add_option("FILE", arguments->file, "A file of JSON lines; - reads stdin [-]");
   AddGuardOption(write, raw);
@@ -388,7 +392,7 @@ void AddExpiryVerbs(CLI::App* app, RawArguments* raw) {
   AddTtlOption(expire, "DURATION", "The time to live, such as 90s or 2h; 0 or less deletes the key", raw)
       ->required();
   expire->add_flag("--if-no-expiry", raw->arguments.if_no_expiry,
-                   "Keep the expiry if the key has one; no lock in a cluster");
+                   "Keep the expiry if the key has one; not a lock in a cluster");
   CLI::App* persist = AddKeyVerb(app, "persist", "Remove a key's expiry", raw);
   for (CLI::App* verb : {expire, persist}) {
     AddConditionOptions(verb, Conditions::kVersion, raw);
@@ -432,13 +436,13 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   AddSessionOption(scan, raw);
   CLI::App* du = app->add_subcommand("du", "Show which prefixes and keys take the most space");
   du->add_option("PREFIX", arguments->prefix, "Look only at keys with this prefix [all keys]");
-  du->add_option("--limit", raw->limit, "List the N largest")
+  du->add_option("--limit", raw->limit, "List the N largest prefixes or keys")
       ->check(CLI::Range(1, 100'000))
       ->type_name("N")
       ->default_str(absl::StrCat(kDefaultUsageRows));
   AddSessionOption(du, raw);
-  du->footer("Groups the keys up to the next / or : after PREFIX. The sizes are those before compression.");
-  CLI::App* load = app->add_subcommand("load", "Write the keys of a file of JSON lines");
+  du->footer("Groups the keys up to the next / or : after PREFIX. Sizes are measured before compression.");
+  CLI::App* load = app->add_subcommand("load", "Load keys from a file of JSON lines");
   load->add_option("FILE", arguments->file, "The file to load; - reads stdin")->required();
   load->add_option("--in-flight", arguments->in_flight, "Send N batches concurrently")
       ->check(CLI::Range(1, kInFlightMax))
@@ -451,16 +455,16 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   dump->add_option("--prefix", arguments->prefix, "Save only keys with PREFIX")->type_name("PREFIX");
   AddSessionOption(dump, raw);
   CLI::App* rescue =
-      app->add_subcommand("rescue", "Merge or save the writes that only a damaged or lost store has");
+      app->add_subcommand("rescue", "Recover writes that exist only in a corrupt or lost store");
   rescue
       ->add_option("DIR", arguments->rescue.directory,
-                   "A folder damaged-N, or a stopped node's data directory")
+                   "A quarantined store (a directory named damaged-N), or a stopped node's data directory")
       ->required();
-  CLI::Option* const file =
-      rescue->add_option("FILE", arguments->file,
-                         "Save the keys here if they cannot merge; - writes to stdout [rescued-TIME.jsonl]");
+  CLI::Option* const file = rescue->add_option(
+      "FILE", arguments->file,
+      "Save the keys here if they cannot be merged; - writes to stdout [rescued-TIME.jsonl]");
   CLI::Option* const all = rescue->add_flag("--all", arguments->rescue.all,
-                                            "Export all readable keys to FILE, without asking a node");
+                                            "Export all readable keys to FILE, without contacting a node");
   all->needs(file);
   rescue->final_callback([arguments, file] {
     if (file->empty()) arguments->file.clear();
@@ -469,19 +473,22 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
 
 void AddHealthVerbs(CLI::App* app, RawArguments* raw) {
   const std::string footer =
-      "Exit codes: 0 served and safe, 8 served but not safe, 9 not served,\n10 served, but the settings of "
-      "the nodes differ or a backup is late.";
-  CLI::App* health = app->add_subcommand("health", "Say whether the nodes serve, and whether they are safe");
+      "Exit codes: 0 Healthy, 8 Degraded (serving, but a further failure could stop the service or lose "
+      "writes), 9 Unavailable, 10 Needs attention (serving, but the nodes' settings differ or a backup is "
+      "overdue).";
+  CLI::App* health = app->add_subcommand("health", "Check whether the nodes are serving and healthy");
   health
       ->add_option_function<std::string>(
           "--wait", [raw](const std::string& wait) { raw->wait = wait; },
-          "Wait for up to DURATION, such as 90s, until the exit code would be 0 or 10, and then exit with 0")
+          "Wait for up to DURATION, such as 90s, until the verdict is Healthy or Needs attention, and then "
+          "exit with 0")
       ->type_name("DURATION");
-  health->footer("Asks the nodes of --node and their peers. Stop a node only while the nodes are safe.\n" +
-                 footer);
+  health->footer(
+      "Queries the nodes in --node and their peers. Stop a node only while the verdict is Healthy.\n\n" +
+      footer);
   CLI::App* status = app->add_subcommand("status", "Show the health and the state of the nodes");
-  status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
-  status->footer(footer + " If no node answers: 3.");
+  status->add_flag("--all", raw->every_node, "With -o json: show every node in --node, as {\"nodes\":[...]}");
+  status->footer(footer + " If no node responds: 3.");
 }
 
 void AddRedisOptions(CLI::App* verb, RawArguments* raw) {
@@ -490,16 +497,16 @@ void AddRedisOptions(CLI::App* verb, RawArguments* raw) {
                    "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS")
       ->required();
   verb->add_option("--redis-ca", arguments->tls.authorities,
-                   "Verify Redis with the authorities in FILE (PEM) [those of the system]")
+                   "Verify the Redis server with the CA certificates in FILE (PEM) [the system's CAs]")
       ->type_name("FILE");
-  CLI::Option* certificate =
-      verb->add_option("--redis-cert", arguments->tls.certificate, "Show Redis this certificate (PEM)");
+  CLI::Option* certificate = verb->add_option("--redis-cert", arguments->tls.certificate,
+                                              "Present this client certificate (PEM) to Redis");
   CLI::Option* key =
       verb->add_option("--redis-key", arguments->tls.key, "Use this private key for --redis-cert (PEM)");
   certificate->type_name("FILE")->needs(key);
   key->type_name("FILE")->needs(certificate);
   AddSizeOption(verb, "--value-bytes-max", &arguments->value_bytes_max, {.bytes_min = 1},
-                "Leave out keys with a value or element larger than SIZE");
+                "Skip keys with a value or element larger than SIZE");
   verb->add_flag("--dry-run", arguments->is_dry_run, "Write nothing, and only list the differences");
   AddReplicasOption(verb, raw);
   AddSessionOption(verb, raw);
@@ -509,19 +516,20 @@ void AddRedisVerbs(CLI::App* app, RawArguments* raw) {
   const std::string footer =
       "Copies all databases unless the URL names one, and replaces keys that exist. REDISCLI_AUTH can hold\n"
       "the password. Lists the keys and features that will not work the same, and then exits with 7.\n";
-  CLI::App* in = app->add_subcommand("import", "Copy the keys of a running Redis, or of its files");
+  CLI::App* in =
+      app->add_subcommand("import", "Copy the keys from a running Redis server, or from its files");
   AddRedisOptions(in, raw);
   in->get_option("URL")->description(
-      "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or a dump.rdb, an AOF or their folder");
+      "redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or a dump.rdb, an AOF or their directory");
   in->footer(
       footer +
       "--dry-run needs no node, and also checks the commands and the eviction policy that Redis uses.\n"
-      "A file needs an installed redis-server or valkey-server, which reads a copy of it in TMPDIR.");
-  CLI::App* out = app->add_subcommand("export", "Copy the keys into a running Redis");
+      "Importing a file requires redis-server or valkey-server, which loads a copy of the file in TMPDIR.");
+  CLI::App* out = app->add_subcommand("export", "Copy the keys to a running Redis server");
   AddRedisOptions(out, raw);
   out->get_option("--replicas")
-      ->description("Wait until N Redis servers, with the master, have the keys [1]");
-  out->footer(footer + "A key appears in Redis whole or not at all. For a file, use dump.");
+      ->description("Wait until N Redis servers, including the master, have the keys [1]");
+  out->footer(footer + "Each key appears in Redis completely or not at all. To export to a file, use dump.");
 }
 
 void AddWatchVerb(CLI::App* app, RawArguments* raw) {
@@ -546,7 +554,7 @@ void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
         ->type_name("FIELD");
   };
   CLI::App* explain =
-      app->add_subcommand("explain", "Explain a key's value: its origin, its copies and its conflicts");
+      app->add_subcommand("explain", "Explain a key's value: its origin, replication and conflicts");
   explain->add_option("KEY", raw->arguments.key)->required();
   add_field(explain, "Show only the writes of this field or member");
   CLI::App* resolve = AddConflictVerbs(app, &raw->arguments.conflicts);
@@ -561,7 +569,7 @@ void AddHelpVerbs(CLI::App* app, RawArguments* raw) {
   CLI::App* completion = app->add_subcommand("completion", "Print a completion script for a shell");
   completion->add_option("SHELL", raw->shell)->check(CLI::IsMember({"bash", "zsh", "fish"}))->required();
   completion->footer(kCompletionFooter);
-  CLI::App* help = app->add_subcommand("help", "Show this help, or that of a command");
+  CLI::App* help = app->add_subcommand("help", "Show this help, or the help for a command");
   help->add_option("COMMAND", raw->help_topic);
 }
 
@@ -574,10 +582,9 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   // Allows common options after the command. Current versions of CLI11 would list them for every command.
   app->fallthrough(purpose == Purpose::kParse);
   app->footer(
-      "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
-      "5 the function failed, 6 the condition does not hold, 7 import or export has listed differences, "
-      "8 the nodes serve but are not safe, 9 the nodes do not serve, 10 the nodes need attention, "
-      "75 the lock is not acquired, 76 the lock is lost.");
+      "Exit codes: 0 success, 1 key not found, 2 usage error, 3 failed without effect, 4 outcome unknown, 5 "
+      "the function failed, 6 the condition does not hold, 7 import or export found differences, 8 Degraded, "
+      "9 Unavailable, 10 Needs attention, 75 the lock was not acquired, 76 the lock was lost.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);

@@ -246,7 +246,7 @@ TEST_F(ArgumentsTest, ParsesConditions) {
   Bad({"put", "x", "1", "--if-absent", "--if-present"});
   Bad({"put", "x", "1", "--if-present", "--if-version", "17@A.1"});
   for (const char* verb : {"put", "del", "incr", "expire", "persist", "write"})
-    EXPECT_THAT(Unwrapped({"help", verb}), HasSubstr("no lock in a cluster")) << verb;
+    EXPECT_THAT(Unwrapped({"help", verb}), HasSubstr("not a lock in a cluster")) << verb;
 }
 
 TEST_F(ArgumentsTest, ResolvesAllConflictsOnlyWithAnExplicitPrefix) {

@@ -28,7 +28,7 @@ CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
   add_prefix(resolve, "Resolve the conflicts of all keys with PREFIX, instead of one KEY");
   resolve
       ->add_option("--keep", arguments->keep,
-                   "The value to keep: loser, winner (the present value), or a new VALUE as for put")
+                   "The value to keep: loser, winner (the current value), or a new VALUE as for put")
       ->required()
       ->type_name("loser|winner|VALUE");
   resolve

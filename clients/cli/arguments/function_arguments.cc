@@ -28,8 +28,8 @@ constexpr char kCallFooter[] =
 Without PARAMS, the function receives an empty object. Whole numbers above 2^53 are rejected, because they
 would be rounded.
 
-The command retries until there is an outcome or --timeout has passed. All attempts have the same
-request id, so the function runs at most once. Exit codes: 0 success, 2 wrong usage, 3 failed without
+The command retries until there is an outcome or --timeout expires. All attempts have the same
+request id, so the function runs at most once. Exit codes: 0 success, 2 usage error, 3 failed without
 effect, 4 outcome unknown (the message shows how to retry safely), 5 the function failed.)";
 
 constexpr char kOutcomeFooter[] =
@@ -37,7 +37,8 @@ constexpr char kOutcomeFooter[] =
     "4 the outcome is pending or unknown, 5 the function failed.";
 
 constexpr char kFaultFooter[] =
-    "Servers accept faults only with --enable-faults. The command applies to each server of --server.";
+    "Servers accept faults only with --enable-faults. The command applies to every server listed in "
+    "--server.";
 
 void AddCall(CLI::App* app, RawFunctionArguments* raw) {
   FunctionArguments* arguments = &raw->arguments;
@@ -45,9 +46,10 @@ void AddCall(CLI::App* app, RawFunctionArguments* raw) {
   call->add_option("METHOD", arguments->method, "The name of the function; see 'lamppost functions'")
       ->required();
   call->add_option("PARAMS", arguments->params, "The arguments of the function; see below");
-  call->add_option("--request-id", arguments->request_id,
-                   "Set the request id, such as nightly-2026-12-18: the function runs once for each id, "
-                   "and repeating the command returns the stored outcome [a new UUID]")
+  call->add_option(
+          "--request-id", arguments->request_id,
+          "Set the request id, such as nightly-2026-12-18: the function runs at most once for each id, "
+          "and repeating the command returns the stored outcome [a new UUID]")
       ->type_name("ID");
   call->add_option("--retries", raw->retries, "Retry at most N times [as often as --timeout allows]")
       ->check(CLI::Range(0, kRetriesMax))
@@ -57,17 +59,18 @@ void AddCall(CLI::App* app, RawFunctionArguments* raw) {
 }
 
 void AddCalls(CLI::App* app, FunctionArguments* arguments) {
-  CLI::App* calls = app->add_subcommand("calls", "List the latest calls of functions");
+  CLI::App* calls = app->add_subcommand("calls", "List recent function calls");
   calls->add_option("--method", arguments->method, "List only calls of this function")->type_name("NAME");
   calls->add_option("--state", arguments->state, "List only calls in this state")
       ->check(CLI::IsMember({"queued", "running", "done", "aborted"}))
       ->type_name("STATE");
-  calls->add_option("--limit", arguments->limit, "List at most N calls of each server")
+  calls->add_option("--limit", arguments->limit, "List at most N calls per server")
       ->check(CLI::Range(1, 100'000))
       ->type_name("N")
       ->capture_default_str();
   calls->footer(
-      "A server lists its calls in progress, and the latest 1,000 that have ended since it started.");
+      "A server lists its calls in progress, and the latest 1,000 calls that have finished since it "
+      "started.");
 }
 
 void AddFaultOptions(CLI::App* verb, RawFunctionArguments* raw) {
@@ -95,7 +98,7 @@ void AddFaultVerbs(CLI::App* app, RawFunctionArguments* raw) {
   CLI::App* delay = add("delay", "Delay calls before the function starts");
   delay->add_option("DELAY", raw->fault_delay, "The delay, such as 2s")->required();
   CLI::App* fail_before = add("fail-before", "Reject calls before the function starts");
-  CLI::App* lose_reply = add("lose-reply", "Run the function, but drop the reply");
+  CLI::App* lose_reply = add("lose-reply", "Run the function, but drop the response");
   CLI::App* crash = add("crash", "Kill the server process while the function runs");
   crash->add_option("DELAY", raw->fault_delay,
                     "The time between the start of the function and the crash [0]");
@@ -139,8 +142,8 @@ absl::Status CheckFault(const RawFunctionArguments& raw, FunctionArguments* argu
 constexpr char kLinkFaultFooter[] =
     R"(Link faults affect the messages between nodes, which must have been started with --enable-faults. A
 fault applies to both directions unless --one-way is given, and lasts until it is cleared or --for has
-passed. Different faults on a link add up. At a pair, 'witness' as TO affects the calls of FROM to
-its witness.)";
+elapsed. Different faults on the same link are combined. In a pair, 'witness' as TO affects the calls
+from FROM to its witness.)";
 
 enum class Presence { kRequired, kOptional };
 
@@ -164,7 +167,8 @@ void AddLink(CLI::App* verb, Presence presence, RawLinkFaultArguments* raw) {
 CLI::App* AddEffect(CLI::App* fault, const char* name, const char* description, LinkEffect effect,
                     RawLinkFaultArguments* raw) {
   CLI::App* verb = fault->add_subcommand(name, description);
-  verb->add_option("--for", raw->duration, "End the fault after DURATION [when it is cleared]")
+  verb->add_option("--for", raw->duration,
+                   "Remove the fault after DURATION, such as 1m [keep it until it is cleared]")
       ->type_name("DURATION")
       ->check(IsGiven());
   verb->final_callback([raw, effect] {
@@ -240,8 +244,7 @@ absl::Status CheckEnds(const LinkFaultArguments& arguments) {
 void AddServerOption(CLI::App* app, RawFunctionArguments* raw) {
   app->add_option("--server", raw->arguments.server_list,
                   "Connect to these function servers, separated by commas; a call that may have run is "
-                  "retried only at "
-                  "servers with the same request store")
+                  "retried only on servers with the same request store")
       ->envname("LAMPPOST_SERVER")
       ->type_name("LIST")
       ->capture_default_str();
@@ -284,7 +287,7 @@ absl::StatusOr<double> ParseShare(absl::string_view text) {
   }
   if (share <= 0) {
     return absl::InvalidArgumentError(
-        absl::StrCat("'", text, "' has no effect; use 'lamppost fault clear' to end a fault"));
+        absl::StrCat("'", text, "' has no effect; use 'lamppost fault clear' to remove a fault"));
   }
   return share;
 }
@@ -302,19 +305,21 @@ void AddLinkFaultVerbs(CLI::App* fault, RawLinkFaultArguments* raw) {
       ->type_name("DURATION")
       ->check(IsGiven());
   for (CLI::App* verb :
-       {add("drop", "Drop a share of the messages between two nodes", LinkEffect::kDrop),
-        add("duplicate", "Deliver a share of the messages between two nodes twice", LinkEffect::kDuplicate),
-        add("reorder", "Let later messages overtake a share of the messages between two nodes",
+       {add("drop", "Drop a fraction of the messages between two nodes", LinkEffect::kDrop),
+        add("duplicate", "Deliver a fraction of the messages between two nodes twice",
+            LinkEffect::kDuplicate),
+        add("reorder", "Let later messages overtake a fraction of the messages between two nodes",
             LinkEffect::kReorder)}) {
-    verb->add_option("SHARE", raw->amount, "The share of affected messages, such as 30% or 0.3")->required();
+    verb->add_option("SHARE", raw->amount, "The fraction of messages to affect, such as 30% or 0.3")
+        ->required();
   }
-  add("cut", "Drop all messages between two nodes", LinkEffect::kCut);
-  CLI::App* pause = AddEffect(fault, "pause", "Cut a node off from all others", LinkEffect::kPause, raw);
+  add("cut", "Create a network partition: drop all messages between two nodes", LinkEffect::kCut);
+  CLI::App* pause = AddEffect(fault, "pause", "Isolate a node from all other nodes", LinkEffect::kPause, raw);
   pause->add_option("NODE", raw->arguments.from, "The node's --id")->required()->check(IsGiven());
   CLI::App* list = fault->add_subcommand("list", "List the active faults of all nodes");
   list->final_callback([raw] { raw->arguments.action = LinkFaultAction::kList; });
-  CLI::App* clear =
-      fault->add_subcommand("clear", "End all faults, those of a node, or those between two nodes");
+  CLI::App* clear = fault->add_subcommand(
+      "clear", "Remove all faults, the faults of one node, or the faults between two nodes");
   AddLink(clear, Presence::kOptional, raw);
   clear->final_callback([raw] { raw->arguments.action = LinkFaultAction::kClear; });
 }
@@ -363,8 +368,8 @@ kv::v1::LinkFault WithEffect(kv::v1::LinkFault existing, const LinkFaultArgument
 namespace {
 
 constexpr char kInitFooter[] =
-    "Creates a certificate authority (ca.crt, ca.key) in DIR if there is none, and a certificate with its\n"
-    "key for each SUBJECT:\n"
+    "Creates a certificate authority (ca.crt, ca.key) in DIR if there is none, and a certificate and a "
+    "private key for each SUBJECT:\n"
     "  node/A=10.0.0.1,a.example    node A of the store with its addresses\n"
     "  server/rpc=10.0.0.4          a function server or a witness\n"
     "  user/alice=read,write        a user with roles: read, write, admin,\n"
@@ -400,11 +405,11 @@ void AddTlsVerbs(CLI::App* app, TlsArguments* arguments) {
   CLI::App* tls =
       app->add_subcommand("tls", "Create certificates for servers without a secret, and for their users");
   tls->require_subcommand(1);
-  CLI::App* init =
-      tls->add_subcommand("init", "Create an authority, and certificates for nodes, servers and users");
+  CLI::App* init = tls->add_subcommand(
+      "init", "Create a certificate authority (CA), and certificates for nodes, servers and users");
   init->add_option("DIR", arguments->directory, "The directory for the files")->required();
   init->add_option("SUBJECT", arguments->words, "The subjects of the certificates")->required();
-  init->add_option("--days", arguments->days, "Set the validity of the certificates")
+  init->add_option("--days", arguments->days, "Make the certificates valid for N days")
       ->check(CLI::Range(1, 3650))
       ->type_name("N")
       ->capture_default_str();

@@ -11,11 +11,13 @@ namespace lamppost::cli {
 namespace {
 
 constexpr char kLockFooter[] =
-    "Needs a pair; list both nodes in --node. --timeout limits each call to them, but neither the wait nor\n"
-    "COMMAND. If the lock is lost, the process group of COMMAND gets SIGTERM, and then SIGKILL.\n"
-    "COMMAND gets LAMPPOST_LOCK_TOKEN, which rises with each holder, and LAMPPOST_LOCK_NAME and\n"
-    "LAMPPOST_LOCK_VALUE, which the option --guard of put, del and write uses.\n"
-    "Exit codes: that of COMMAND, 75 not acquired, 76 lost.";
+    "Requires a pair; list both nodes in --node. --timeout limits each call to the nodes, but not the wait "
+    "for the lock or the run time of COMMAND. If the lock is lost, the process group of COMMAND receives "
+    "SIGTERM, and then SIGKILL.\n\n"
+    "The environment of COMMAND contains LAMPPOST_LOCK_TOKEN, a fencing token that increases with each "
+    "holder. It also contains LAMPPOST_LOCK_NAME and LAMPPOST_LOCK_VALUE, which the --guard option of put, "
+    "del and write uses.\n\n"
+    "Exit codes: the exit code of COMMAND, 75 the lock was not acquired, 76 the lock was lost.";
 
 }  // namespace
 
@@ -27,19 +29,21 @@ void AddLockVerb(CLI::App* app, RawLockArguments* raw) {
       ->allow_extra_args();
   lock->add_option_function<std::string>(
           "--ttl", [raw](const std::string& ttl) { raw->ttl = ttl; },
-          "Let a waiter take over after DURATION without a renewal; the default outlasts a fail-over [30s]")
+          "Let a waiter take over after DURATION without a renewal; the default is longer than a failover "
+          "takes [30s]")
       ->type_name("DURATION");
   lock->add_option_function<std::string>(
           "--wait", [raw](const std::string& wait) { raw->wait = wait; },
-          "Give up after DURATION, but not before the holder has shown that it is alive [never]")
+          "Stop waiting after DURATION, but not before the holder has shown that it is alive [never]")
       ->type_name("DURATION");
   lock->add_flag_callback(
           "--no-wait", [raw] { raw->arguments.options.wait_ms = 0; },
-          "Give up as soon as the holder has shown that it is alive")
+          "Stop waiting as soon as the holder has shown that it is alive")
       ->excludes("--wait");
   lock->add_flag_callback(
       "--allow-inexact", [raw] { raw->arguments.options.inexact = client::InexactLock::kAllow; },
-      "Accept a pair without a witness, or with an allkeys policy, although it can have two holders");
+      "Accept a pair without a witness, or with an allkeys eviction policy, even though the lock can then "
+      "have two holders");
   lock->footer(kLockFooter);
 }
 
@@ -48,7 +52,8 @@ absl::Status CheckLockArguments(RawLockArguments* raw) {
   if (raw->ttl) {
     const absl::StatusOr<int64_t> ttl_ms = ParseNewTtlMs(*raw->ttl);
     if (!ttl_ms.ok()) return absl::InvalidArgumentError(absl::StrCat("--ttl: ", ttl_ms.status().message()));
-    if (*ttl_ms < client::kLockTtlMsMin) return absl::InvalidArgumentError("--ttl: a lock needs at least 1s");
+    if (*ttl_ms < client::kLockTtlMsMin)
+      return absl::InvalidArgumentError("--ttl: the TTL of a lock must be at least 1s");
     options.ttl_ms = *ttl_ms;
   }
   if (raw->wait) {

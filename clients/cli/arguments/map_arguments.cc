@@ -15,13 +15,14 @@ void AddMapVerbs(CLI::App* app, std::string* key, MapArguments* arguments) {
   };
   CLI::App* map = app->add_subcommand("map", "Change and read the fields of a map");
   map->require_subcommand(1);
-  map->footer("Concurrent changes of different fields all stay. The expiry belongs to the whole key.");
+  map->footer("Concurrent changes to different fields are all kept. The expiry applies to the whole key.");
   add(map, "put", "Set fields, and create the map if the key has no value")
-      ->add_option("FIELD_VALUE", arguments->words, "Pairs of a field and its value, which is as for put")
+      ->add_option("FIELD_VALUE", arguments->words,
+                   "Pairs of a field and its value; each value has the same syntax as in put")
       ->required();
   add(map, "get", "Print all or some fields; with one FIELD, only its value")
       ->add_option("FIELD", arguments->words, "Exit with 1 if one of these fields is missing [all fields]");
-  add(map, "del", "Delete fields; the key goes with its last field")
+  add(map, "del", "Delete fields; deleting the last field deletes the key")
       ->add_option("FIELD", arguments->words)
       ->required();
   add(map, "incr", "Add to a field, and print its new value")
@@ -31,14 +32,15 @@ void AddMapVerbs(CLI::App* app, std::string* key, MapArguments* arguments) {
   CLI::App* set = app->add_subcommand("set", "Change and read the members of a set");
   set->require_subcommand(1);
   set->footer(
-      "Of two concurrent changes of a member, the later one wins. The expiry belongs to the whole key.");
+      "If two changes to the same member are concurrent, the later change wins. The expiry applies to the "
+      "whole key.");
   add(set, "add", "Add members, and create the set if the key has no value")
       ->add_option("MEMBER", arguments->words)
       ->required();
   add(set, "get", "Print all or some members")
       ->add_option("MEMBER", arguments->words,
                    "Exit with 1 if one of these members is missing [all members]");
-  add(set, "del", "Delete members; the key goes with its last member")
+  add(set, "del", "Delete members; deleting the last member deletes the key")
       ->add_option("MEMBER", arguments->words)
       ->required();
 }

@@ -25,17 +25,18 @@ absl::StatusOr<std::string> CheckToken(absl::string_view where, absl::string_vie
 
 void AddSecurityOptions(CLI::App* app, SecurityArguments* arguments) {
   app->add_option("--tls-ca", arguments->files.authorities,
-                  "Use TLS and trust the authorities in FILE (PEM) [with https://: those of the system]")
+                  "Use TLS and trust the CA certificates in FILE (PEM) [with https://: the system's CAs]")
       ->envname("LAMPPOST_TLS_CA")
       ->type_name("FILE");
-  app->add_option("--tls-cert", arguments->files.certificate, "Identify yourself with this certificate (PEM)")
+  app->add_option("--tls-cert", arguments->files.certificate,
+                  "Authenticate with this client certificate (PEM)")
       ->envname("LAMPPOST_TLS_CERT")
       ->type_name("FILE");
   app->add_option("--tls-key", arguments->files.key, "Use this private key for --tls-cert (PEM)")
       ->envname("LAMPPOST_TLS_KEY")
       ->type_name("FILE");
   app->add_option("--token-file", arguments->token_file,
-                  "Identify yourself with the token in FILE; LAMPPOST_TOKEN can hold the token itself")
+                  "Authenticate with the token in FILE; LAMPPOST_TOKEN can hold the token itself")
       ->envname("LAMPPOST_TOKEN_FILE")
       ->type_name("FILE");
 }
@@ -97,7 +98,7 @@ void AddSecretVerbs(CLI::App* app, SecretArguments* arguments) {
                              "Print the secret for the witness, which gives no access to the nodes"),
                          add("token", Action::kToken, "Print the admin's token, for --token-file"),
                          add("authority", Action::kAuthority,
-                             "Print the certificate that clients must trust, for --tls-ca")}) {
+                             "Print the CA certificate that clients must trust, for --tls-ca")}) {
     verb->add_option("FILE", arguments->file, "The secret file, or - for stdin")->required();
   }
   CLI::App* user = add("user", Action::kUser, "Add a user to an access file, and print the user's new token");
@@ -111,7 +112,7 @@ void AddSecretVerbs(CLI::App* app, SecretArguments* arguments) {
       ->required()
       ->check([=](const std::string& name) { return error_of(security::CheckIdentityName(name)); });
   user->add_option("ROLES", arguments->roles,
-                   "Any of read, write, admin, call:METHOD and call:*, with commas")
+                   "Any of read, write, admin, call:METHOD and call:*, separated by commas")
       ->required()
       ->check([=](const std::string& roles) { return error_of(security::Roles::Parse(roles).status()); });
 }

@@ -5,16 +5,19 @@
 namespace lamppost::cli {
 
 void AddSetupVerb(CLI::App* app, SetupRequest* request) {
-  CLI::App* setup = app->add_subcommand("setup", "Set this host up as a part of a cluster or pair, with TLS");
+  CLI::App* setup = app->add_subcommand("setup", "Set up this host as part of a cluster or pair, with TLS");
   CLI::Option* hosts = setup->add_option(
       "HOST", request->hosts,
-      "The addresses of the nodes A, B and so on, with :PORT unless that is 8000 [as installed]");
+      "The addresses of the nodes A, B and so on, with :PORT unless the port is 8000 [as installed]");
   hosts->delimiter(',');  // As in --node and --peers.
   setup
       ->add_flag("--pair", request->is_pair,
-                 "Let one of at most two nodes be the primary; --witness and --redis-port imply it")
+                 "Run one or two nodes as a pair, with a primary and automatic failover; --witness and "
+                 "--redis-port imply it")
       ->needs(hosts);
-  setup->add_option("--witness", request->witness, "Let the witness at this third host protect the two nodes")
+  setup
+      ->add_option("--witness", request->witness,
+                   "Use a witness on this third host as a tiebreaker, which prevents split brain")
       ->type_name("HOST")
       ->needs(hosts);
   setup->add_option("--redis-port", request->redis_port, "Serve Redis clients on this port, such as 6379")
@@ -23,10 +26,12 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
       ->needs(hosts);
   setup
       ->add_option("--redis-sentinel-port", request->sentinel_port,
-                   "Answer Sentinel clients on this port, such as 26379, so that they follow a fail-over")
+                   "Serve Sentinel clients on this port, such as 26379, so that they follow a failover")
       ->check(CLI::Range(1, 65535))
       ->type_name("PORT");
-  setup->add_option("--redis-sentinel-name", request->sentinel_name, "Call the master NAME [mymaster]")
+  setup
+      ->add_option("--redis-sentinel-name", request->sentinel_name,
+                   "Report NAME as the master's name to Sentinel clients [mymaster]")
       ->type_name("NAME");
   setup
       ->add_option(
@@ -35,12 +40,11 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
           "anywhere [localhost]")
       ->type_name("NETWORK,...");
   CLI::Option* join =
-      setup->add_flag("--join", request->joins, "Ask for the secret that setup has printed at another host");
+      setup->add_flag("--join", request->joins, "Prompt for the secret that setup printed on another host");
   CLI::Option* replace =
       setup
-          ->add_option(
-              "--replace", request->replaced,
-              "Let a new host take the place of the lost host A, B or W, at ADDRESS [the same address]")
+          ->add_option("--replace", request->replaced,
+                       "Replace the lost host A, B or W with a new host at ADDRESS [the same address]")
           ->type_name("ID[=ADDRESS]")
           ->excludes(hosts, join);
   CLI::Option* restore =
@@ -53,39 +57,39 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
                    "Read the secret for --join from FILE; with --restore, keep the old secret in FILE")
       ->type_name("FILE");
   setup->add_flag("--yes", request->is_confirmed,
-                  "Replace, restore, or restart a node that serves alone without asking");
+                  "Skip the confirmation for a replacement, a restore, or the restart of a node that is "
+                  "running without a replica");
   setup
       ->add_flag("--keep-password", request->keeps_password,
-                 "Take the application's password from REDISCLI_AUTH, or else ask for it [generate one]")
+                 "Take the application's password from REDISCLI_AUTH, or else prompt for it [generate one]")
       ->excludes(join, restore);
-  setup->add_option("--user", request->user, "Name the user as which the application logs in")
+  setup->add_option("--user", request->user, "Set the user name with which the application logs in")
       ->type_name("NAME")
       ->capture_default_str()
       ->excludes(join);
-  setup->add_option("--id", request->id, "Say which host this is, such as B or W, if NAT hides its address")
+  setup
+      ->add_option("--id", request->id,
+                   "Specify which host this is, such as B or W, if NAT hides its address")
       ->type_name("ID");
   setup->footer(
-      "Run it as root at one of the nodes. It writes the settings into /etc/lamppost, starts the node and "
-      "the "
-      "daily backup, and prints the command and the secret for each other host. Run it again to see them "
-      "again, "
-      "to add a witness or Sentinel, or to replace a host. If a check fails, it changes nothing. See "
-      "docs/pair/set-up.md.");
+      "Run this command as root on one of the nodes. It writes the settings to /etc/lamppost, starts the "
+      "node and the daily backup, and prints the command and the secret for each other host. Run it again to "
+      "print these again, to add a witness or Sentinel, or to replace a host. If a check fails, it changes "
+      "nothing. See docs/pair/set-up.md.");
 }
 
 void AddRestoreVerb(CLI::App* app, RestoreRequest* request) {
-  CLI::App* restore = app->add_subcommand("restore", "Return the pair of this host to a backup");
+  CLI::App* restore = app->add_subcommand("restore", "Restore this host's pair from a backup");
   CLI::Option* file = restore->add_option("FILE", request->backup,
-                                          "The backup [the newest daily one of this host with keys]");
+                                          "The backup [this host's newest daily backup that contains keys]");
   restore->add_flag("--join", request->joins, "Copy the backup that the other node has restored")
       ->excludes(file);
-  restore->add_flag("--yes", request->is_confirmed, "Go on without asking");
+  restore->add_flag("--yes", request->is_confirmed, "Skip the confirmation");
   restore->footer(
-      "Run it as root at one node, and then with --join at the other one. It asks first, and keeps the old "
-      "data "
-      "and the present users. On new hosts, use 'lamppost setup --restore'; without setup, 'lamppost "
-      "snapshot "
-      "restore'. See docs/pair/troubleshooting.md#restore-a-backup.");
+      "Run this command as root on one node, and then with --join on the other node. It asks for "
+      "confirmation, and keeps the old data and the current users. On new hosts, use 'lamppost setup "
+      "--restore'. If you did not use setup, use 'lamppost snapshot restore'. See "
+      "docs/pair/troubleshooting.md#restore-a-backup.");
 }
 
 }  // namespace lamppost::cli

@@ -61,8 +61,9 @@ void AddTraceVerb(CLI::App* app, RawTraceArguments* raw) {
       ->excludes("--key");
   trace->add_flag("--all", raw->all, "Also draw the events that concern no key, such as requests");
   trace->footer(
-      "Without --output, prints one line for each event as it happens, with the rule that gave its counter.\n"
-      "Traces all members of the cluster, even if --node names only one of them. Their clocks are not "
+      "Without --output, prints one line for each event as it happens, with the Lamport clock rule that "
+      "produced its counter. Traces all members of the cluster, even if --node names only one of them. Their "
+      "clocks are not "
       "affected.");
 }
 

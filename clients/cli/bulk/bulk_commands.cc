@@ -68,7 +68,7 @@ std::string Summary(const LoadEnd& end, int64_t elapsed_ms, OutputFormat format)
   }
   const double rate =
       static_cast<double>(end.lines_written) * 1000 / static_cast<double>(std::max<int64_t>(1, elapsed_ms));
-  return absl::StrFormat("loaded %d %s in %.1f s, %.0f a second\n", end.lines_written,
+  return absl::StrFormat("loaded %d %s in %.1f s, %.0f lines/s\n", end.lines_written,
                          end.lines_written == 1 ? "line" : "lines", static_cast<double>(elapsed_ms) / 1000,
                          rate);
 }

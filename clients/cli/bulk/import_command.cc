@@ -70,7 +70,7 @@ class Importer {
     RedisReader reader(redis_, database, context_->arguments().redis.value_bytes_max);
     while (!reader.IsDone() && redis_->process_number() == process_number) {
       if (context_->RemainingMs() == 0)
-        return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "--timeout has passed");
+        return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "--timeout expired");
       absl::StatusOr<std::vector<RedisEntry>> entries = reader.Next();
       if (!entries.ok()) return entries.status();
       for (RedisEntry& entry : *entries) {

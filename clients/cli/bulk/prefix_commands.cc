@@ -106,7 +106,7 @@ std::string KeysWithPrefixText(uint64_t keys, const std::string& prefix) {
 }
 
 bool UserConfirmsDeletion(Context* context, const std::string& keys) {
-  *context->io().err << "Delete " << keys << " at all nodes? [y/N] " << std::flush;
+  *context->io().err << "Delete " << keys << " on all nodes? [y/N] " << std::flush;
   std::string typed;
   std::getline(*context->io().in, typed);
   context->RestartDeadline();
@@ -138,8 +138,7 @@ DeletionEnd DeleteInBatches(Context* context, client::Client* client, uint64_t e
       batch.emplace_back().mutable_delete_()->set_key(entry.key());
     if (batch.empty()) continue;
     if (context->arguments().confirmation == Confirmation::kNeeded && deleted + batch.size() > expected_keys)
-      return {{absl::AbortedError("stopped, because there are more keys by now than you have confirmed")},
-              deleted};
+      return {{absl::AbortedError("stopped, because there are now more keys than you confirmed")}, deleted};
     client::CallOptions call{context->RemainingMs()};
     call.replicas = context->arguments().replicas;
     const auto written = client->Write(std::move(batch), call);

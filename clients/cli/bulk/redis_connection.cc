@@ -60,7 +60,7 @@ int64_t RedisInfo::Number(const std::string& field) const {
 }
 
 std::string Rejected(absl::string_view command, absl::string_view error) {
-  return absl::StrCat("Redis has rejected ", command, ": ", error.substr(0, error.find(", with args")));
+  return absl::StrCat("Redis rejected ", command, ": ", error.substr(0, error.find(", with args")));
 }
 
 bool IsMissingDatabase(const absl::Status& selected) {
@@ -210,7 +210,7 @@ absl::StatusOr<std::vector<RedisReply>> RedisConnection::Exchange(const std::vec
 absl::Status RedisConnection::Rejection(const RedisCommand& command, const RedisReply& reply) const {
   const bool needs_password = absl::StartsWith(reply.text, "NOAUTH");
   return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
-                   absl::StrCat("Redis at ", url_.Place(), " has rejected ", command[0], ": ", reply.text,
+                   absl::StrCat("Redis at ", url_.Place(), " rejected ", command[0], ": ", reply.text,
                                 needs_password ? " Set REDISCLI_AUTH to the password." : ""));
 }
 

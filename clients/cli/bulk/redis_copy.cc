@@ -87,7 +87,7 @@ int WithRedis(Context* context, const RedisCopy& copy) {
     const bool is_import = context->arguments().verb == Verb::kImport;
     return context->ReportUsage(absl::StrCat(
         url.status().message(),
-        is_import ? ", or the path of an existing RDB file, AOF or folder" : "; for a file, use dump"));
+        is_import ? ", or the path of an existing RDB file, AOF or directory" : "; for a file, use dump"));
   }
   if (const char* password = std::getenv("REDISCLI_AUTH"); password != nullptr && url->password.empty())
     url->password = password;

@@ -36,7 +36,8 @@ absl::Status UnreadableRedisFile(const std::filesystem::path& path, absl::string
 
 absl::Status NoRoomForCopy(absl::string_view why) {
   return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
-                   absl::StrCat("cannot make a temporary copy: ", why, "; set TMPDIR to a folder with room"));
+                   absl::StrCat("cannot make a temporary copy: ", why,
+                                "; set TMPDIR to a directory with enough free space"));
 }
 
 bool IsManifest(const std::filesystem::path& path) {
@@ -149,7 +150,7 @@ absl::StatusOr<std::string> RdbFormatOf(const std::filesystem::path& file, const
   for (const std::filesystem::path& part : parts) {
     std::error_code ignored;
     if (!std::filesystem::is_regular_file(part, ignored))
-      return UnreadableRedisFile(part, "it is no regular file");
+      return UnreadableRedisFile(part, "it is not a regular file");
     std::ifstream stream(part);
     if (!stream) return UnreadableRedisFile(part, std::strerror(errno));
     std::string head(9, '\0');
@@ -168,7 +169,7 @@ absl::StatusOr<std::string> RdbFormatOf(const std::filesystem::path& file, const
 // Returns the first sentence of the first error in a server's log. Without one, returns its last line.
 std::string LoadErrorIn(absl::string_view log) {
   if (const size_t began = log.find("Server initialized"); began != log.npos) log.remove_prefix(began);
-  absl::string_view error = "it has ended; perhaps the memory is too small";
+  absl::string_view error = "it exited, possibly because it ran out of memory";
   for (const absl::string_view line : absl::StrSplit(log, '\n', absl::SkipWhitespace())) {
     if (absl::StrContains(line, " * ") || absl::StrContains(line, "WARNING") || line == "Server initialized")
       continue;
@@ -226,14 +227,15 @@ absl::StatusOr<std::unique_ptr<RedisFileServer>> RedisFileServer::Start(const st
     const std::string error = LoadErrorIn(server->Output());
     absl::StrAppend(&problem, " (", error, ")");
     if (MayOtherServerSucceed(error)) continue;
-    const char* const mend = file.extension() == ".rdb" ? "" : ", or mend a copy with redis-check-aof --fix";
+    const char* const mend =
+        file.extension() == ".rdb" ? "" : ", or repair a copy with redis-check-aof --fix";
     return UnreadableRedisFile(
-        file, absl::StrCat("it is truncated or damaged (", error, "); use another copy", mend));
+        file, absl::StrCat("it is truncated or corrupt (", error, "); use another copy", mend));
   }
   const char* const advice = needs_valkey ? "valkey-server 9 or later"
                              : is_shared_format
                                  ? "redis-server 7.2 or later, or valkey-server"
-                                 : "redis-server or valkey-server in the version that has written it";
+                                 : "redis-server or valkey-server in the version that wrote the file";
   return UnreadableRedisFile(file, absl::StrCat(problem, "; install ", advice));
 }
 
@@ -272,7 +274,7 @@ absl::Status RedisFileServer::CreateFolder() {
   close(ends[0]);
   if (guard_ != 0) return absl::OkStatus();
   std::filesystem::remove_all(folder_, error);
-  return NoRoomForCopy("/bin/sh does not start");
+  return NoRoomForCopy("/bin/sh could not be started");
 }
 
 pid_t RedisFileServer::Spawn(std::vector<std::string> words, int input_fd) const {
@@ -335,7 +337,7 @@ absl::StatusOr<bool> RedisFileServer::Load(const std::string& program, const std
              "--aof-load-truncated", "no", "--appendfsync", "no", "--auto-aof-rewrite-percentage", "0"});
   for (; server_ != 0 && waitpid(server_, nullptr, WNOHANG) == 0; absl::SleepFor(absl::Milliseconds(20))) {
     if (absl::Now() >= deadline)
-      return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "--timeout has passed");
+      return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "--timeout expired");
     absl::StatusOr<RedisSocket> socket = RedisSocket::OpenPath(socket_path(), absl::Seconds(1));
     if (!socket.ok()) continue;
     const absl::StatusOr<std::vector<RedisReply>> replies = socket->Exchange({{"DBSIZE"}}, absl::Seconds(1));

@@ -39,7 +39,7 @@ constexpr size_t kCommandsPerFetch = 3;
 constexpr int kAttemptsForAKeyMax = 3;
 
 std::string AnswerText(const RedisReply& error) {
-  return absl::StrCat("Redis has answered: ", error.text);
+  return absl::StrCat("Redis replied: ", error.text);
 }
 
 struct RedisType {
@@ -157,7 +157,7 @@ absl::Status RedisReader::Scan() {
     const size_t bytes = name.text.size();
     Key& key = keys_.emplace_back(Key{std::move(name.text)});
     if (database_ >= kv::kDatabases) {
-      key.problem = absl::StrCat("a node has only the databases 0 to ", kv::kDatabases - 1);
+      key.problem = absl::StrCat("Lamppost supports only the databases 0 to ", kv::kDatabases - 1);
     } else if (bytes > kv::kKeyBytesMax) {
       key.problem = absl::StrCat("too long: the key has ", bytes, " bytes, more than ", kv::kKeyBytesMax);
     }
@@ -362,7 +362,7 @@ absl::Status RedisReader::AddCountersAndGroups(Key* key, RedisEntry* entry) {
   const RedisReply& info = replies->front();
   if (info.is_error) {
     entry->differences.push_back(
-        absl::StrCat("may lack its last id and consumer groups; ", Rejected("XINFO", info.text)));
+        absl::StrCat("may be missing its last id and consumer groups; ", Rejected("XINFO", info.text)));
   }
   // Before Redis 7, there is only the last id.
   kv::v1::StreamCounters& counters = *entry->operation.mutable_load()->mutable_elements()->mutable_stream();
@@ -371,7 +371,8 @@ absl::Status RedisReader::AddCountersAndGroups(Key* key, RedisEntry* entry) {
   counters.set_entries_added(
       static_cast<uint64_t>(std::max(info.Member("entries-added").integer, info.Member("length").integer)));
   if (info.Member("pids-tracked").integer > 0)
-    entry->differences.push_back("lacks the ids of its idempotent producers: XADD has no IDMP at a node");
+    entry->differences.push_back(
+        "loses the ids of its idempotent producers: Lamppost does not support IDMP in XADD");
   if (info.Member("groups").integer == 0) return absl::OkStatus();
   return AddGroups(key, entry);
 }
@@ -384,7 +385,7 @@ absl::Status RedisReader::AddGroups(Key* key, RedisEntry* entry) {
     absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({command});
     if (!replies.ok()) return replies;
     if (replies->front().is_error)
-      entry->differences.push_back("may lack consumer groups or consumers; " +
+      entry->differences.push_back("may be missing consumer groups or consumers; " +
                                    Rejected("XINFO", replies->front().text));
     return std::move(replies->front().elements);
   };
@@ -436,11 +437,12 @@ absl::Status RedisReader::FindFieldExpiries(std::vector<RedisEntry>* entries) {
     const RedisReply& reply = (*replies)[i];
     if (reply.is_error && !absl::StartsWith(reply.text, "WRONGTYPE")) has_field_expiries_ = false;
     if (!has_field_expiries_ && !reply.IsUnknownCommand()) {
-      hashes[i]->differences.push_back(absl::StrCat("this and further hashes may lack expiries of fields; ",
-                                                    Rejected("HPTTL", reply.text)));
+      hashes[i]->differences.push_back(
+          absl::StrCat("this and further hashes may be missing the expiries of their fields; ",
+                       Rejected("HPTTL", reply.text)));
     }
     if (std::ranges::any_of(reply.elements, [](const RedisReply& ttl) { return ttl.integer >= 0; })) {
-      hashes[i]->differences.push_back("lacks the expiries of its fields: a node expires only whole keys");
+      hashes[i]->differences.push_back("loses the expiries of its fields: Lamppost expires only whole keys");
       hash_with_expiries_ = hashes[i]->key;
     }
   }

@@ -44,7 +44,7 @@ void ClearStreamError() {
 // Returns why an operation of OpenSSL has failed since ClearStreamError.
 std::string StreamError() {
   if (const char* reason = ERR_reason_error_string(ERR_peek_error()); reason != nullptr) return reason;
-  if (errno == 0) return "it has closed the connection";
+  if (errno == 0) return "it closed the connection";
   return errno == EAGAIN ? "timed out" : std::strerror(errno);
 }
 
@@ -141,7 +141,7 @@ absl::Status RedisSocket::StartTls(SSL_CTX* tls, const std::string& host) {
   const auto verified = SSL_get_verify_result(ssl);
   if (verified == X509_V_OK)
     return NoAnswer(
-        absl::StrCat("the TLS handshake has failed: ", StreamError(), " (without TLS, use redis://)"));
+        absl::StrCat("the TLS handshake failed: ", StreamError(), " (without TLS, use redis://)"));
   return NoAnswer(absl::StrCat("its certificate is not trusted: ", X509_verify_cert_error_string(verified)));
 }
 
@@ -175,7 +175,7 @@ absl::StatusOr<std::vector<RedisReply>> RedisSocket::Exchange(const std::vector<
 
 absl::Status RedisSocket::NoAnswer(absl::string_view why) const {
   return MakeError(absl::StatusCode::kUnavailable, reasons::kNoAnswer,
-                   absl::StrCat("no answer from Redis at ", server_, ": ", why));
+                   absl::StrCat("no reply from Redis at ", server_, ": ", why));
 }
 
 }  // namespace lamppost::cli

@@ -37,13 +37,14 @@ constexpr size_t kNamedStringsMax = 100;
 void ReportLibraries(const RedisReply& libraries, CopyReport* report) {
   for (const RedisReply& library : libraries.elements) {
     report->Differs(absl::StrCat("function library ", library.Member("library_name").text),
-                    "is not copied: a node has no FCALL; run the code with EVAL");
+                    "is not copied: Lamppost does not support FCALL; run the code with EVAL");
   }
 }
 
 void ReportSearchIndexes(const RedisReply& names, CopyReport* report) {
   for (const RedisReply& name : names.elements)
-    report->Differs(absl::StrCat("search index ", name.text), "is not copied: a node has no modules");
+    report->Differs(absl::StrCat("search index ", name.text),
+                    "is not copied: Lamppost does not support modules");
 }
 
 void ReportRedisUsers(const RedisReply& names, CopyReport* report) {
@@ -58,7 +59,8 @@ void ReportNotifications(const RedisReply& settings, CopyReport* report) {
   const std::string& classes = settings.Member("notify-keyspace-events").text;
   if (classes.find_first_of("KE") == std::string::npos) return;
   report->Differs(absl::StrCat("notify-keyspace-events ", classes),
-                  "is not copied: a node notifies by default, and names the stored change, not the command");
+                  "is not copied: Lamppost sends notifications by default, and they name the stored change, "
+                  "not the command");
 }
 
 // Returns the number of calls of each command that has run, by its name in lower case.
@@ -80,14 +82,16 @@ void ReportInfo(const RedisInfo& info, CopyReport* report) {
     return report->NotChecked("Cluster mode, replicas, client-side caching", Rejected("INFO", info.error));
   if (info.Number("cluster_enabled") != 0)
     report->Differs("Cluster mode",
-                    "a node has none; import each master, and use clients for a single Redis");
+                    "is not supported; import each master, and use clients for a standalone Redis server");
   if (info.Number("connected_slaves") != 0)
-    report->Differs("replicas", "cannot follow a node; connect their clients to the nodes");
+    report->Differs("replicas",
+                    "cannot replicate from Lamppost; connect their clients to the Lamppost nodes");
   if (info.Text("master_link_status") == "down")
     report->Differs("replication",
-                    "this replica has lost its master, so its keys may be old; import the master");
+                    "this replica has lost its master, so its keys may be stale; import the master");
   if (info.Number("tracking_clients") != 0)
-    report->Differs("client-side caching", "a node has no CLIENT TRACKING; turn it off in the clients");
+    report->Differs("client-side caching",
+                    "Lamppost does not support CLIENT TRACKING; turn it off in the clients");
 }
 
 std::optional<std::set<std::string>> CommandsOfNodes() {
@@ -110,13 +114,13 @@ void ReportCommands(const RedisInfo& info, CopyReport* report) {
   const std::optional<std::set<std::string>> supported = CommandsOfNodes();
   if (!supported) {
     return report->NotChecked("commands",
-                              "lamppost-kv --list-redis-commands has failed; put that program into PATH");
+                              "lamppost-kv --list-redis-commands failed; add that program to PATH");
   }
   for (const auto& [name, count] : calls) {
     if (supported->contains(name) || std::ranges::count(kCommandsOfTools, name) > 0) continue;
     std::string words = absl::AsciiStrToUpper(name);
     std::ranges::replace(words, '|', ' ');
-    report->Differs(absl::StrCat("command ", words), absl::StrCat("a node lacks it; Redis has counted ",
+    report->Differs(absl::StrCat("command ", words), absl::StrCat("is not supported; Redis has counted ",
                                                                   count, count == 1 ? " call" : " calls"));
   }
 }
@@ -128,7 +132,7 @@ void ReportEviction(const std::string& policy, int64_t bytes_max, CopyReport* re
       absl::StrCat("maxmemory-policy ", policy),
       absl::StrCat("start the nodes with --redis-maxmemory ",
                    bytes_max == 0 ? "SIZE" : ExactByteSize(bytes_max), " --redis-maxmemory-policy ", policy,
-                   is_replaced ? ", which evicts the keys that were used least recently" : ""));
+                   is_replaced ? ", which evicts the least recently used keys" : ""));
 }
 
 }  // namespace
@@ -193,8 +197,8 @@ void LargeStrings::Report(const RedisInfo& info, CopyReport* report) const {
                                  " of this key; Redis has counted such commands, but perhaps on other keys"));
   }
   if (unnamed_ > 0) {
-    report->Differs("further large strings", absl::StrCat("have ", kLargeStringKibibytes,
-                                                          " KiB or more, too; their number is ", unnamed_));
+    report->Differs("further large strings",
+                    absl::StrCat("have ", kLargeStringKibibytes, " KiB or more, too; count: ", unnamed_));
   }
 }
 

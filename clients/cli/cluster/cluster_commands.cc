@@ -205,9 +205,8 @@ Cell Conflicts(const kv::v1::StatusResponse& status) {
 
 Cell Faults(const kv::v1::StatusResponse& status) {
   const uint32_t links = status.link_faults();
-  return Cell(
-      absl::StrCat("in force on ", links, links == 1 ? " link" : " links", ": see lamppost fault list"),
-      Style::kBusy);
+  return Cell(absl::StrCat("active on ", links, links == 1 ? " link" : " links", ": see lamppost fault list"),
+              Style::kBusy);
 }
 
 std::string OriginText(const std::string& node_id, uint64_t incarnation) {
@@ -270,7 +269,7 @@ Cell DiskSpace(const kv::v1::StatusResponse& status) {
   return Cell(
       absl::StrCat(status.write_refusal() == kv::v1::WRITE_REFUSAL_DISK_FULL ? "full: " : "nearly full: ",
                    free, ", and writes need ", RoundedByteSize(status.disk().reserve_bytes()),
-                   " and room to compact; delete keys, or enlarge the volume"),
+                   " plus space for compaction; delete keys, or enlarge the volume"),
       Style::kBad);
 }
 
@@ -336,16 +335,16 @@ Cell PairSummary(const kv::v1::StatusResponse& status) {
   return Cell(Printable(text), pair.primary().empty() ? Style::kBad : style);
 }
 
-// "http://w:8000 names A,B; either node may fail", or the same with the problem. The URL is "none" if only
-// the node's peer has a witness.
+// "http://w:8000 names A,B; protected: automatic failover is ready", or the same with the problem. The URL is
+// "none" if only the node's peer has a witness.
 Cell WitnessSummary(const kv::v1::WitnessStatus& witness) {
   std::string text = witness.url().empty() ? "none" : witness.url();
   if (witness.answers())
     absl::StrAppend(&text, " names ",
                     witness.named().empty() ? "no node" : absl::StrJoin(witness.named(), ","));
-  if (witness.forced()) absl::StrAppend(&text, "; forced to serve alone");
+  if (witness.forced()) absl::StrAppend(&text, "; forced to run without a replica");
   if (witness.problem().empty())
-    return Cell(Printable(text + "; protected: either node may fail"), Style::kGood);
+    return Cell(Printable(text + "; protected: automatic failover is ready"), Style::kGood);
   return Cell(Printable(absl::StrCat(text, "; unprotected: ", witness.problem())), Style::kBad);
 }
 
@@ -362,16 +361,16 @@ std::string WitnessNotes(const std::vector<NodeStatus>& nodes) {
   std::string notes;
   for (const auto& [view, node_ids] : problems.empty() ? protections : problems) {
     const bool is_confirmed = !problems.empty() || node_ids.size() > 1;
-    absl::StrAppend(&notes, "Witness at ", absl::StrJoin(node_ids, ","), ": ",
-                    is_confirmed ? view : "the other node has not confirmed the protection", "\n");
+    absl::StrAppend(&notes, "Witness as seen by ", absl::StrJoin(node_ids, ","), ": ",
+                    is_confirmed ? view : "the other node has not confirmed that failover is ready", "\n");
   }
   return notes;
 }
 
 // Returns why a node in this state rejects reads, or an empty text.
 absl::string_view WhyUnready(kv::v1::NodeState state) {
-  if (state == kv::v1::NODE_STATE_DECIDING) return "the node is starting and waits for its peers";
-  if (state == kv::v1::NODE_STATE_FILLING) return "the node is copying its data from a peer";
+  if (state == kv::v1::NODE_STATE_DECIDING) return "the node is starting and is waiting for its peers";
+  if (state == kv::v1::NODE_STATE_FILLING) return "the node is copying its data from a peer (initial sync)";
   if (state == kv::v1::NODE_STATE_NOT_A_MEMBER) return "its peers do not know the node as a member";
   if (state == kv::v1::NODE_STATE_REMOVED) return "the node was removed from the cluster";
   return "";
@@ -379,7 +378,7 @@ absl::string_view WhyUnready(kv::v1::NodeState state) {
 
 std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
   TextTable table;
-  table.Add({Title("PEER"), Title("HEALTH"), Title("STATE"), Title("LAG"), Title("ANSWERED"),
+  table.Add({Title("PEER"), Title("HEALTH"), Title("STATE"), Title("LAG"), Title("RESPONDED"),
              Title("CLOCK OFFSET"), Title("HASH"), Title("ADDRESS"), Title("DETAIL")});
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()), HealthWord(peer.health()),
@@ -425,10 +424,12 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("cluster"), Printable(status.cluster() + cluster_id)});
   table.Add({Title("version"), Printable(status.version())});
   table.Add({Title("up"), FormatDurationMs(SignedMsOf(status.uptime()))});
-  if (!status.damage().empty()) table.Add({Title("damage"), Cell(Printable(status.damage()), Style::kBad)});
+  if (!status.damage().empty())
+    table.Add({Title("corruption"), Cell(Printable(status.damage()), Style::kBad)});
   for (const std::string& store : status.set_aside()) {
-    table.Add({Title("set aside"), absl::StrCat("a damaged store; at the node's host, run: lamppost --node ",
-                                                address, " rescue ", Printable(store))});
+    table.Add(
+        {Title("quarantined"), absl::StrCat("a corrupt store; on the node's host, run: lamppost --node ",
+                                            address, " rescue ", Printable(store))});
   }
   if (status.has_write_refusal()) {
     table.Add({Title("writes"), Cell("rejected: " + EnumReason(status.write_refusal()), Style::kBad)});
@@ -448,7 +449,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
   std::map<std::string, std::vector<std::string>> pair_views;  // With the nodes that share each.
   for (const NodeStatus& node : nodes) {
     if (!node.result.ok()) {
-      table.Add({"?", Cell("no answer", Style::kBad), HealthWord(kv::v1::HEALTH_UNREACHABLE), "-", "-", "-",
+      table.Add({"?", Cell("no response", Style::kBad), HealthWord(kv::v1::HEALTH_UNREACHABLE), "-", "-", "-",
                  "-", "-", "-", "-", node.address});
       absl::StrAppend(&notes, node.address, ": ", Printable(node.result.status.message()), "\n");
       continue;
@@ -456,7 +457,8 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
     const kv::v1::StatusResponse& status = node.result.response;
     if (status.has_pair()) pair_views[PairSummary(status).text].push_back(Printable(status.node_id()));
     if (!status.damage().empty() || !status.set_aside().empty())
-      absl::StrAppend(&notes, node.address, ": has a damaged store; see the status of this node alone\n");
+      absl::StrAppend(&notes, node.address,
+                      ": has a corrupt store; for details, run 'lamppost status' with only this node\n");
     if (status.disk().nearly_full())
       absl::StrAppend(&notes, node.address, ": the disk is ", DiskSpace(status).text, "\n");
     table.Add({Printable(status.node_id()), NodeState(status), HealthSummary(status),
@@ -466,7 +468,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
                absl::StrCat(status.stable()), node.address});
   }
   for (const auto& [view, node_ids] : pair_views)
-    absl::StrAppend(&notes, "Pair at ", absl::StrJoin(node_ids, ","), ": ", view, "\n");
+    absl::StrAppend(&notes, "Pair as seen by ", absl::StrJoin(node_ids, ","), ": ", view, "\n");
   return absl::StrCat(table.Render(colour), notes, WitnessNotes(nodes));
 }
 
@@ -569,7 +571,7 @@ std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& res
     return text;
   }
   TextTable table;
-  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("ANSWERED"), Title("ADDRESS")});
+  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("RESPONDED"), Title("ADDRESS")});
   for (const kv::v1::Member& member : members) {
     const bool removed = member.state() == kv::v1::MEMBER_STATE_REMOVED;
     const std::optional<kv::v1::Health> health = HealthOf(member, status);
@@ -601,7 +603,7 @@ int AwaitPrimary(Context* context, const DirectoryEntry& former, const std::stri
   constexpr int64_t kPollMs = 50;
   constexpr absl::Duration kSyncWait = absl::Seconds(3);
   const auto client = context->MakeClientOf(former.address, 1);
-  std::string why = absl::StrCat(former.node_id, " does not answer");
+  std::string why = absl::StrCat(former.node_id, " does not respond");
   std::optional<kv::v1::StatusResponse> success;
   absl::Time end = absl::InfiniteFuture();
   while (context->RemainingMs().value_or(INT64_MAX) > kPollMs && absl::Now() < end) {
@@ -644,7 +646,7 @@ absl::Status ExplainMissingSurvivor(const std::string& node_id, const absl::Stat
   if (!absl::IsUnavailable(error) && !absl::IsDeadlineExceeded(error)) return error;
   return MakeError(
       absl::StatusCode::kUnavailable, reasons::kMemberUnreachable,
-      absl::StrCat("cannot force ", node_id, " to serve: it does not answer (", error.message(),
+      absl::StrCat("cannot force ", node_id, " to serve: it does not respond (", error.message(),
                    "); name the surviving node, not the lost one, and give its address as --node"));
 }
 
@@ -685,13 +687,14 @@ absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& sur
     if (result.response.pair().loss().node_to_force() == node_id) {
       return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
                        absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id,
-                                    " has the data that is left; force that node"));
+                                    " has the remaining data; force that node instead"));
     }
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
-        absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id, " still answers at ",
-                     address->HostPort(), ", so both nodes could serve; repair their link, or stop ", node_id,
-                     " for good"));
+        absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id, " still responds at ",
+                     address->HostPort(),
+                     ", so the force could cause split brain; fix the network between the nodes, or stop ",
+                     node_id, " permanently"));
   }
   return absl::OkStatus();
 }
@@ -702,27 +705,27 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
   if (survivor.keys() == 0) {
     contents = absl::StrCat(node_id,
                             " has no keys, so it would serve an empty database. If you can still read a lost "
-                            "store, rescue it before this force, which can begin a new cluster.\n");
+                            "store, rescue it first, because a forced failover can start a new cluster.\n");
   } else if (survivor.state() == kv::v1::NODE_STATE_FILLING) {
     contents =
         absl::StrCat(node_id,
-                     " has not finished its copy, so it would serve only a part of the data, and parts of "
-                     "transactions. A backup may be the better choice; see 'lamppost restore'.\n");
+                     " has not finished its initial sync, so it would serve incomplete data, including "
+                     "partial transactions. A backup may be the better choice; see 'lamppost restore'.\n");
   }
   if (survivor.pair().loss().node_to_force() == survivor.node_id()) {
     return absl::StrCat(
-        "Forcing ", node_id, " to serve accepts a loss: ", Printable(survivor.pair().loss().description()),
-        ".\n", contents,
-        "Afterwards, raise the counters from which your application takes its ids. If the lost store "
+        "Forcing ", node_id,
+        " to serve accepts the loss of data: ", Printable(survivor.pair().loss().description()), ".\n",
+        contents,
+        "Afterwards, raise the counters that your application uses to generate ids. If the lost store "
         "turns up later, do not start a node with it; ",
         survivor.keys() == 0 ? "'lamppost rescue --all' saves its keys in a file.\n"
-                             : "'lamppost rescue' finds the writes that only it has, but merges them only "
-                               "until a client writes.\n");
+                             : "'lamppost rescue' finds the writes that only it has, but can merge them only "
+                               "if no client has written yet.\n");
   }
-  std::string warning = absl::StrCat(
-      "Forcing ", node_id,
-      " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "
-      "given twice.\n");
+  std::string warning = absl::StrCat("Forcing ", node_id,
+                                     " to run without a replica loses the acknowledged writes that only the "
+                                     "other node has, so locks and ids may be issued twice.\n");
   warning += contents;
   const auto& named = survivor.pair().witness().named();
   if (named.size() == 1 && named[0] != survivor.node_id()) {
@@ -731,8 +734,8 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
                     node_id, ". Its writes from that time will be lost, and it may still be running.\n");
   }
   return warning +
-         "The other node must stay down, and may return only with an empty data directory. Move its present "
-         "one away and keep it: 'lamppost rescue' finds the writes that only it has.\n";
+         "The other node must stay down, and may return only with an empty data directory. Move its current "
+         "data directory away and keep it: 'lamppost rescue' can find the writes that exist only there.\n";
 }
 
 // `health` names the force as soon as a node waits for a peer that is down. The node may need a moment more,

@@ -61,7 +61,7 @@ std::string FormatExampleMembers(OutputFormat format) {
 
 TEST(MemberFormatTest, ListsMembersAsATableAndRaw) {
   EXPECT_EQ(FormatExampleMembers(OutputFormat::kTable),
-            "NODE   STATE    HEALTH   ANSWERED   ADDRESS\n"
+            "NODE   STATE    HEALTH   RESPONDED  ADDRESS\n"
             "A      seed     -        this node\n"
             "B\\x1b  member   in sync  3s ago     http://h:2\n"
             "C      removed  -        -          http://h:3\n");
@@ -251,7 +251,8 @@ TEST_F(MemberCommandTest, AForcedHandOverWarnsAndRequiresConfirmation) {
   EXPECT_EQ(Run({"hand-over", "--yes", "A"}).exit_code, 2);
   EXPECT_THAT(service_.requests(), IsEmpty());
   EXPECT_THAT(RunOnTerminal({"hand-over", "--force", "A"}, "A\n").err, HasSubstr("MEMBER_IS_LIVE"));
-  EXPECT_THAT(Run({"hand-over", "--force", "--yes", "A"}).err, StartsWith("Forcing A to serve alone loses"));
+  EXPECT_THAT(Run({"hand-over", "--force", "--yes", "A"}).err,
+              StartsWith("Forcing A to run without a replica loses"));
   EXPECT_THAT(service_.requests(), ElementsAre("hand over to A by force", "hand over to A by force"));
 }
 
@@ -380,9 +381,9 @@ TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
       "version         0.1.0\n"
       "up              1m1s\n"
       "\n"
-      "PEER  HEALTH       STATE        LAG            ANSWERED  CLOCK OFFSET  HASH  ADDRESS     DETAIL\n"
-      "B     behind       catching_up  2 writes, 15s  40ms ago  -250ms        ?     http://h:2\n"
-      "?     unreachable  down         ?              never     ?             ?     http://h:3  "
+      "PEER  HEALTH       STATE        LAG            RESPONDED  CLOCK OFFSET  HASH  ADDRESS     DETAIL\n"
+      "B     behind       catching_up  2 writes, 15s  40ms ago   -250ms        ?     http://h:2\n"
+      "?     unreachable  down         ?              never      ?             ?     http://h:3  "
       "refused\\n\n");
 }
 
@@ -433,10 +434,10 @@ TEST(StatusFormatTest, ShowsActiveLinkFaults) {
   kv::v1::StatusResponse status = ExampleStatus();
   status.set_link_faults(1);
   EXPECT_NE(FormatStatus(status, "h:1", Colour::kOff)
-                .find("faults          in force on 1 link: see lamppost fault list\n"),
+                .find("faults          active on 1 link: see lamppost fault list\n"),
             std::string::npos);
   status.set_link_faults(2);
-  EXPECT_NE(FormatStatus(status, "h:1", Colour::kOff).find("in force on 2 links:"), std::string::npos);
+  EXPECT_NE(FormatStatus(status, "h:1", Colour::kOff).find("active on 2 links:"), std::string::npos);
 }
 
 TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
@@ -448,13 +449,13 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
   nodes[1].address = "h:2";
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
   EXPECT_EQ(FormatStatuses(nodes, Colour::kOff),
-            "NODE  STATE      HEALTH       ORIGIN  CLOCK          KEYS  TOMBSTONES  SIZE     HASH      "
+            "NODE  STATE        HEALTH       ORIGIN  CLOCK          KEYS  TOMBSTONES  SIZE     HASH      "
             "STABLE  ADDRESS\n"
-            "A     serving    B is behind  A.2     120 (logical)  3     1           1.5 KiB  01234567  "
+            "A     serving      B is behind  A.2     120 (logical)  3     1           1.5 KiB  01234567  "
             "100     h:1\n"
-            "?     no answer  unreachable  -       -              -     -           -        -         "
+            "?     no response  unreachable  -       -              -     -           -        -         "
             "-       h:2\n"
-            "h:1: the disk is nearly full: 1.0 GiB free, and writes need 64.0 MiB and room to compact; "
+            "h:1: the disk is nearly full: 1.0 GiB free, and writes need 64.0 MiB plus space for compaction; "
             "delete keys, or enlarge the volume\n"
             "h:2: h:2 cannot be reached\n");
 }
@@ -470,14 +471,15 @@ TEST(WitnessFormatTest, ClaimsProtectionOnlyIfBothNodesDo) {
   }
   kv::v1::StatusResponse& second = nodes[1].result.response;
   second.set_node_id("B");
-  const auto claims_protection = HasSubstr("http://w:1 names A,B; protected: either node may fail\n");
+  const auto claims_protection = HasSubstr("http://w:1 names A,B; protected: automatic failover is ready\n");
   EXPECT_THAT(FormatStatus(second, "h:2", Colour::kOff), claims_protection);
   EXPECT_THAT(FormatStatuses(nodes, Colour::kOff), claims_protection);
 
   second.mutable_pair()->mutable_witness()->set_problem("the nodes are not in sync");
   const std::string text = FormatStatuses(nodes, Colour::kOff);
-  EXPECT_THAT(text,
-              HasSubstr("Witness at B: http://w:1 names A,B; unprotected: the nodes are not in sync\n"));
+  EXPECT_THAT(
+      text,
+      HasSubstr("Witness as seen by B: http://w:1 names A,B; unprotected: the nodes are not in sync\n"));
   EXPECT_THAT(text, ::testing::Not(claims_protection));
 
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");

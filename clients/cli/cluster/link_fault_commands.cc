@@ -68,9 +68,10 @@ absl::StatusOr<std::vector<Way>> WayToWitness(const LinkFaultArguments& argument
                                               const Directory& directory) {
   const bool is_reversed = arguments.from == kWitnessEnd;
   if (is_reversed && (arguments.to.empty() || arguments.ways == LinkWays::kOneWay)) {
-    return InvalidInput(reasons::kFaultInvalid,
-                        "a fault cannot begin at the witness, which only answers; name a node first, as in "
-                        "'lamppost fault cut NODE witness'");
+    return InvalidInput(
+        reasons::kFaultInvalid,
+        "a fault cannot start at the witness, which only responds to the nodes; name a node first, as in "
+        "'lamppost fault cut NODE witness'");
   }
   absl::StatusOr<DirectoryEntry> node = directory.Find(is_reversed ? arguments.to : arguments.from);
   if (!node.ok()) return node.status();
@@ -317,7 +318,7 @@ std::string NoFaults(const std::vector<NodeAnswer<kv::v1::ListLinkFaultsResponse
     if (answer.result.ok()) answered.push_back(Printable(answer.node_id));
   }
   if (answered.size() == answers.size()) return "no faults\n";
-  return absl::StrCat("no faults at ", absl::StrJoin(answered, ", "), "\n");
+  return absl::StrCat("no faults on ", absl::StrJoin(answered, ", "), "\n");
 }
 
 std::string Table(const std::vector<NodeAnswer<kv::v1::ListLinkFaultsResponse>>& answers, Colour colour) {
@@ -351,7 +352,7 @@ std::string RelayNote(const LinkFaultArguments& requested, const std::vector<Fau
   const std::string names = absl::StrJoin(relays, " and ");
   return absl::StrCat("Note: ", Printable(to->node_id), " still receives the writes of ",
                       Printable(from->node_id), " after a second or two, relayed by ", names, ".\nTo ",
-                      requested.effect == LinkEffect::kCut ? "cut" : "delay", " all ways to ",
+                      requested.effect == LinkEffect::kCut ? "cut" : "delay", " all paths to ",
                       Printable(to->node_id), ", repeat the command with ",
                       relays.size() > 1 ? "each of " : "", names, " instead of ", Printable(from->node_id),
                       ".\n");
@@ -428,7 +429,7 @@ std::string FormatClearedFaults(const std::vector<NodeAnswer<kv::v1::ClearLinkFa
     if (format == OutputFormat::kRaw) {
       absl::StrAppend(&text, Printable(answer.node_id), "\t", cleared, "\n");
     } else {
-      absl::StrAppend(&text, "OK ", cleared, " cleared at ", Printable(answer.node_id), "\n");
+      absl::StrAppend(&text, "OK ", cleared, " cleared on ", Printable(answer.node_id), "\n");
     }
   }
   return text;

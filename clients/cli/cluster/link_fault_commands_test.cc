@@ -88,7 +88,7 @@ TEST(LinkFaultFormatTest, ReportsNodesWithoutFaults) {
             "\n");
   answers.push_back({"C", "h:3", {}});
   answers.back().result.status = Disabled();
-  EXPECT_EQ(FormatLinkFaults(answers, OutputFormat::kTable, Colour::kOff), "no faults at A, B\n")
+  EXPECT_EQ(FormatLinkFaults(answers, OutputFormat::kTable, Colour::kOff), "no faults on A, B\n")
       << "C has not answered";
   for (ListAnswer& answer : answers) answer.result.status = Disabled();
   EXPECT_EQ(FormatLinkFaults(answers, OutputFormat::kTable, Colour::kOff), "") << "no node has answered";
@@ -138,7 +138,7 @@ TEST(LinkFaultFormatTest, NamesTheNodesThatStillRelay) {
   add(0, Delay("C"));
   EXPECT_EQ(RelayNote(requested, nodes),
             "Note: C still receives the writes of A after a second or two, relayed by B and D.\n"
-            "To delay all ways to C, repeat the command with each of B and D instead of A.\n");
+            "To delay all paths to C, repeat the command with each of B and D instead of A.\n");
   add(1, Delay("C"));
   add(0, Delay("D"));
   EXPECT_NE(RelayNote(requested, nodes).find("with D instead of A"), std::string::npos) << "via B and then D";
@@ -150,7 +150,7 @@ TEST(LinkFaultFormatTest, FormatsClearedFaults) {
   std::vector<ClearAnswer> answers = {{"A", "h:1", {}}, {"B", "h:2", {}}};
   answers[0].result.response.set_cleared(2);
   answers[1].result.status = absl::UnavailableError("gone");
-  EXPECT_EQ(FormatClearedFaults(answers, OutputFormat::kTable), "OK 2 cleared at A\n");
+  EXPECT_EQ(FormatClearedFaults(answers, OutputFormat::kTable), "OK 2 cleared on A\n");
   EXPECT_EQ(FormatClearedFaults(answers, OutputFormat::kRaw), "A\t2\n");
   EXPECT_EQ(FormatClearedFaults(answers, OutputFormat::kJson),
             R"({"nodes":[{"node_id":"A","address":"h:1","cleared":2},)"

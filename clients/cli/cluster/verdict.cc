@@ -29,7 +29,7 @@ std::string Enumerate(const NodeNames& names) {
   return absl::StrCat(absl::StrJoin(names.begin(), std::prev(names.end()), ", "), " and ", *names.rbegin());
 }
 
-// "A waits" or "A and B wait".
+// "A is waiting" or "A and B are waiting".
 std::string WithVerb(const NodeNames& names, absl::string_view singular, absl::string_view plural) {
   return absl::StrCat(Enumerate(names), " ", names.size() == 1 ? singular : plural);
 }
@@ -172,12 +172,13 @@ bool WaitsForPrimary(const kv::v1::StatusResponse& status) {
 std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
   const kv::v1::WitnessStatus& witness = status.pair().witness();
   if (witness.url().empty() || absl::c_linear_search(witness.named(), status.node_id())) return "";
+  // The status has no field for this case, so the server's message must keep this phrase.
   if (absl::StrContains(witness.problem(), "a record from an incompatible release"))
     return "the witness has a record from an incompatible release";
   if (!witness.answers()) return "the witness is unavailable";
   if (witness.named().empty()) return "the witness has no record of its data";
   if (witness.named(0) == kv::kRestoredPair) return "its peer has restored a backup";
-  return absl::StrCat("the witness has let ", witness.named(0), " serve alone");
+  return absl::StrCat("the witness has allowed ", witness.named(0), " to run without a replica");
 }
 
 // A witness lets a node serve alone only if the node has all acknowledged writes. But it does not know the
@@ -232,7 +233,7 @@ class SecretPicture {
   // Suppose that B has only the old secret. If A removed it, the nodes would reject each other.
   std::string Advice() const {
     if (!is_new_one_everywhere_)
-      return "First give every host the new secret, as the first line of its file.";
+      return "First give every host the new secret, as the first line of its secret file.";
     std::map<std::string, NodeNames> hosts;  // By command.
     for (const auto& [host, tags] : old_tags_) {
       hosts[absl::StrCat("'sed -i -e /", absl::StrJoin(tags, "/d -e /"), "/d ", kSecretPath, "'")].insert(
@@ -240,9 +241,9 @@ class SecretPicture {
     }
     std::vector<std::string> steps;
     for (const auto& [command, names] : hosts)
-      steps.push_back(absl::StrCat(command, " at ", Enumerate(names)));
-    return absl::StrCat("Once the clients with TLS trust the new secret, run ",
-                        absl::StrJoin(steps, ", and "), ".");
+      steps.push_back(absl::StrCat(command, " on ", Enumerate(names)));
+    return absl::StrCat("Once the TLS clients trust the new secret, run ", absl::StrJoin(steps, ", and "),
+                        ".");
   }
 
  private:
@@ -263,16 +264,16 @@ class SecretPicture {
 // Where an operator reads on.
 namespace section {
 constexpr char kDown[] = "docs/pair/troubleshooting.md#a-node-is-down";
-constexpr char kCut[] = "docs/pair/troubleshooting.md#the-link-is-cut";
+constexpr char kCut[] = "docs/pair/troubleshooting.md#the-network-is-partitioned";
 constexpr char kClosedPort[] = "docs/pair/troubleshooting.md#a-port-is-closed";
 constexpr char kBehind[] = "docs/pair/troubleshooting.md#a-node-is-behind";
 constexpr char kSlow[] = "docs/pair/troubleshooting.md#a-node-is-slow";
 constexpr char kWitness[] = "docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair";
-constexpr char kNoService[] = "docs/pair/troubleshooting.md#no-node-serves";
-constexpr char kForced[] = "docs/pair/troubleshooting.md#a-node-is-gone-for-good";
-constexpr char kLoss[] = "docs/pair/troubleshooting.md#a-disk-is-lost-with-writes";
+constexpr char kNoService[] = "docs/pair/troubleshooting.md#no-node-is-serving";
+constexpr char kForced[] = "docs/pair/troubleshooting.md#a-node-is-permanently-lost";
+constexpr char kLoss[] = "docs/pair/troubleshooting.md#a-disk-with-acknowledged-writes-is-lost";
 constexpr char kFullDisk[] = "docs/pair/troubleshooting.md#a-disk-is-full";
-constexpr char kDamage[] = "docs/pair/troubleshooting.md#a-store-is-damaged";
+constexpr char kDamage[] = "docs/pair/troubleshooting.md#a-store-is-corrupt";
 constexpr char kDeletion[] = "docs/pair/troubleshooting.md#files-of-a-store-were-deleted";
 constexpr char kRejection[] = "docs/pair/troubleshooting.md#the-nodes-reject-each-other";
 constexpr char kOptions[] = "docs/pair/troubleshooting.md#the-options-differ";
@@ -325,8 +326,9 @@ class FindingSearch {
   // Peers need a moment to connect to a node that has started.
   static constexpr uint64_t kStartMs = 10'000;
   static constexpr int64_t kClockErrorMsMax = 1000;
-  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1h' returns once the nodes are safe.";
-  static constexpr char kClearFaults[] = "A fault is injected; 'lamppost fault clear' ends it.";
+  static constexpr char kWait[] = "Wait; 'lamppost health --wait 1h' returns once the nodes are healthy.";
+  static constexpr char kClearFaults[] =
+      "A fault has been injected; run 'lamppost fault clear' to remove it.";
 
   void ForEachAnswer(void (FindingSearch::*find)(const kv::v1::StatusResponse&)) {
     for (const kv::v1::StatusResponse* status : cluster_.answers()) (this->*find)(*status);
@@ -352,7 +354,7 @@ class FindingSearch {
     Add(section::kDeletion,
         {absl::StrCat(WithVerb(names, "has no copy on its disk", "have no copy on their disks"),
                       ", because files of the store were deleted, so save a snapshot before any restart"),
-         absl::StrCat("At the host of ", *names.begin(), ", run 'lamppost snapshot save ~/last.snapshot'.")});
+         absl::StrCat("On the host of ", *names.begin(), ", run 'lamppost snapshot save ~/last.snapshot'.")});
   }
 
   void FindLoss(const kv::v1::StatusResponse& status) {
@@ -361,11 +363,11 @@ class FindingSearch {
     if (MayForce(cluster_, loss.node_to_force())) {
       Add(section::kLoss,
           {loss.description(),
-           "Try to get the old data back, from a disk or a backup, before you force a node."});
+           "Try to recover the old data from a disk or a backup before you force a failover."});
     } else if (cluster_.Runs(loss.node_to_force())) {
-      Add(section::kLoss, {loss.description(), "Connect the nodes again before you force one of them."});
+      Add(section::kLoss, {loss.description(), "Reconnect the nodes before you force a failover."});
     } else {
-      Add(section::kDown, {loss.description(), absl::StrCat("Start ", loss.node_to_force(), " again.")});
+      Add(section::kDown, {loss.description(), absl::StrCat("Restart ", loss.node_to_force(), ".")});
     }
   }
 
@@ -380,10 +382,10 @@ class FindingSearch {
     has_unfinished_restore_ = true;
     Add(section::kRestore,
         {has_backup
-             ? absl::StrCat(id, " has restored a backup, and needs 'lamppost restore --join' at its peer")
+             ? absl::StrCat(id, " has restored a backup, and needs 'lamppost restore --join' on its peer")
              : absl::StrCat(id, " has the data from before a restore"),
-         "Run 'lamppost restore --join' at the node with the old data. If another host has replaced that "
-         "node, switch it off."});
+         "Run 'lamppost restore --join' on the node with the old data. If another host has replaced that "
+         "node, shut the old host down instead."});
   }
 
   void FindImpairment(const kv::v1::StatusResponse& status) {
@@ -395,17 +397,18 @@ class FindingSearch {
     } else if (status.state() == kv::v1::NODE_STATE_NOT_A_MEMBER && PeersLockedOutOf(id).empty()) {
       Add(section::kRejection,
           {id + " is not a member",
-           "If it is new, run 'lamppost member add URL' at a member, with the URL of its port."});
+           "If the node is new, run 'lamppost member add URL' on a member, with the new node's URL."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DUPLICATE_NODE_ID) {
-      Add(section::kRejection, {"two processes have the id " + id, "Stop the copy, which rejects writes."});
+      Add(section::kRejection,
+          {"two processes have the id " + id, "Stop the duplicate process, which rejects writes."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL) {
       Add(section::kFullDisk,
           {absl::StrCat("the disk of ", id, " is full"), "Enlarge the volume, or delete keys."});
     } else if (!status.damage().empty() || status.state() == kv::v1::NODE_STATE_DAMAGED) {
       Add(section::kDamage,
-          {absl::StrCat("the store of ", id, " is damaged"), "Check its disk and its log."});
+          {absl::StrCat("the store of ", id, " is corrupt"), "Check its disk and its log."});
     } else if (refusal == kv::v1::WRITE_REFUSAL_SHUTTING_DOWN) {
-      Add(section::kDown, {id + " is stopping", "Start it again afterwards."});
+      Add(section::kDown, {id + " is stopping", "Restart it once it has stopped."});
     } else if (status.redis().maxmemory_reached()) {
       Add(section::kLimit,
           {absl::StrCat("the data of ", id, " has reached its limit, so writes fail with OOM"),
@@ -455,7 +458,7 @@ class FindingSearch {
       Add(section::kClosedPort,
           {absl::StrCat(Enumerate(peers), " cannot reach ", node, " at port ",
                         PortOf(tried.empty() ? cluster_.AddressOf(node) : tried)),
-           absl::StrCat("If that lasts, open the port in the firewall of the host of ", node,
+           absl::StrCat("If this persists, open the port in the firewall on the host of ", node,
                         ", and check that ", tried.empty() ? "its peers have" : tried + " is",
                         " its address.")});
     }
@@ -469,9 +472,9 @@ class FindingSearch {
       Add(section::kRejection,
           {absl::StrCat(report.from, " cannot replicate to ", report.to, " (", report.peer->detail(), ")"),
            report.peer->refusal() == kv::v1::SYNC_REFUSAL_INCOMPATIBLE
-               ? "Run the same release at both nodes. Go back to the earlier one, and upgrade one release at "
-                 "a time."
-               : absl::StrCat("Run 'lamppost health' at the host of ", report.to,
+               ? "Run the same release on both nodes. Go back to the earlier release, and upgrade one "
+                 "release at a time."
+               : absl::StrCat("Run 'lamppost health' on the host of ", report.to,
                               ", and read the logs of both nodes.")});
     }
   }
@@ -480,9 +483,9 @@ class FindingSearch {
   void FindGivenUpMembers() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (!peer->given_up()) continue;
-      Add(section::kDown,
-          {absl::StrCat(to, " is absent, and ", from, " has stopped waiting for it, to make room"),
-           absl::StrCat(to, " gets a full copy when it returns.")});
+      Add(section::kDown, {absl::StrCat(to, " is absent, and ", from,
+                                        " has stopped waiting for it in order to free disk space"),
+                           absl::StrCat(to, " will receive a full copy of the data when it returns.")});
     }
   }
 
@@ -492,18 +495,17 @@ class FindingSearch {
       if (!IsRejection(report) && !cluster_.Runs(report.to)) lost.insert(report.to);
     }
     if (lost.empty()) return;
-    const std::string text = WithVerb(lost, "is down or cut off", "are down or cut off");
+    const std::string text = WithVerb(lost, "is down or unreachable", "are down or unreachable");
     const auto is_forced = [](const auto* status) { return status->pair().witness().forced(); };
     if (absl::c_any_of(cluster_.answers(), is_forced)) {
-      return Add(
-          section::kForced,
-          {text,
-           "Replace it, or start it with an empty data directory, because its peer was forced to serve."});
+      return Add(section::kForced, {text,
+                                    "Replace it, or start it with an empty data directory, because you have "
+                                    "forced a failover to its peer."});
     }
     Add(section::kDown, {text, cluster_.HasInjectedFaults()
                                    ? kClearFaults
-                                   : absl::StrCat("Start ", Enumerate(lost),
-                                                  " again, repair the network, or replace a lost host.")});
+                                   : absl::StrCat("Restart ", Enumerate(lost),
+                                                  ", fix the network, or replace the host if it is lost.")});
   }
 
   // Names each link once, beginning with the node that has lost the most links.
@@ -530,9 +532,11 @@ class FindingSearch {
       cuts.erase(name);
       for (const std::string& other : others) cuts[other].erase(name);
       Add(section::kCut,
-          {others.size() == 1 ? Enumerate({name, *others.begin()}) + " do not reach each other"
-                              : absl::StrCat(name, " is cut off from ", Enumerate(others)),
-           cluster_.HasInjectedFaults() ? kClearFaults : "Check the network and the firewall between them."});
+          {others.size() == 1
+               ? "a network partition separates " + Enumerate({name, *others.begin()})
+               : absl::StrCat("a network partition separates ", name, " from ", Enumerate(others)),
+           cluster_.HasInjectedFaults() ? kClearFaults
+                                        : "Check the network and the firewall between these nodes."});
     }
     if (!starting.empty())
       Add(section::kBehind, {WithVerb(starting, "has just started, and is", "have just started, and are") +
@@ -571,8 +575,9 @@ class FindingSearch {
   void FindDifferences() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (peer->health() != kv::v1::HEALTH_DIVERGED) continue;
-      Add(section::kDamage, {Enumerate({from, to}) + " have the same writes, but different data",
-                             "A repair follows. If this lasts, search their logs for CONTENT_DAMAGED."});
+      Add(section::kDamage,
+          {Enumerate({from, to}) + " have the same writes, but different data",
+           "The nodes repair this automatically. If it persists, search their logs for CONTENT_DAMAGED."});
     }
     std::map<std::string, uint64_t> lags_ms;
     for (const auto& [from, to, peer] : cluster_.reports()) {
@@ -585,7 +590,7 @@ class FindingSearch {
           {absl::StrCat(name, " is behind by ", Duration(lag_ms)),
            cluster_.HasInjectedFaults()
                ? kClearFaults
-               : "Wait for the catch-up. If the lag grows, check its disk and its processors."});
+               : "Wait until it has caught up. If the lag grows, check its disk and its CPU load."});
     }
   }
 
@@ -595,7 +600,7 @@ class FindingSearch {
   }
 
   void AddWitnessProblem(const kv::v1::WitnessStatus& witness) {
-    Add(section::kWitness, {witness.problem(), "Stop neither node."});
+    Add(section::kWitness, {witness.problem(), "Do not stop either node."});
   }
 
   void FindUnreadyFailover(const kv::v1::StatusResponse& status) {
@@ -605,13 +610,13 @@ class FindingSearch {
     for (const std::string& name : pair.in_sync()) outside.erase(name);
     if (WaitsForPrimary(status)) {
       Add(section::kNoService,
-          {id + " has no primary yet", "If this lasts, see 'last change' in its 'lamppost status'."});
+          {id + " has no primary yet", "If this persists, see 'last change' in its 'lamppost status'."});
     } else if (status.state() == kv::v1::NODE_STATE_UNRESPONSIVE) {
-      Add(section::kSlow, {id + " is unresponsive", "Check its disk and its processors, and read its log."});
+      Add(section::kSlow, {id + " is unresponsive", "Check its disk and its CPU load, and read its log."});
     } else if (status.has_pair() && !outside.empty()) {
       Add(section::kBehind,
           {WithVerb(outside, "is", "are") + " not in sync with the primary",
-           "If this lasts, check the disks, and see 'last change' in the primary's 'lamppost status'."});
+           "If this persists, check the disks, and see 'last change' in the primary's 'lamppost status'."});
     } else if (!pair.witness().problem().empty()) {
       AddWitnessProblem(pair.witness());
     } else if (status.state() != kv::v1::NODE_STATE_SERVING) {
@@ -622,8 +627,8 @@ class FindingSearch {
   void FindImpairedPeers() {
     for (const std::string& name : cluster_.members()) {
       if (cluster_.AnswerOf(name) != nullptr || cluster_.SeemsFit(name)) continue;
-      Add(section::kBehind, {name + " is starting, or has a full disk or a damaged store",
-                             "If this lasts, run 'lamppost health' at its host."});
+      Add(section::kBehind, {name + " is starting, or has a full disk or a corrupt store",
+                             "If this persists, run 'lamppost health' on its host."});
     }
   }
 
@@ -632,7 +637,7 @@ class FindingSearch {
       if (std::abs(SignedMsOf(peer->clock_offset())) <= kClockErrorMsMax) continue;
       Add(section::kClocks,
           {absl::StrCat("the wall clocks of ", Enumerate({from, to}), " differ by more than a second"),
-           "Check their time synchronization, because a clock that is ahead lets values expire early."});
+           "Check their time synchronization, because a clock that is ahead makes keys expire early."});
     }
   }
 
@@ -642,7 +647,7 @@ class FindingSearch {
       differences.insert(report.peer->differences().begin(), report.peer->differences().end());
     if (differences.empty()) return;
     Add(section::kOptions,
-        {absl::StrCat("clients would notice a fail-over, because ", absl::StrJoin(differences, ", and ")),
+        {absl::StrCat("clients would notice a failover, because ", absl::StrJoin(differences, ", and ")),
          "Give all nodes the same options and users before you stop one.", Verdict::Level::kNeedsAttention});
   }
 
@@ -665,14 +670,14 @@ class FindingSearch {
            : backup.has_saved_at() ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ",
                                                   BackupTime(backup), ")")
                                    : absl::StrCat("the first backup of ", id, " is overdue"),
-           absl::StrCat("At the host of ", id, ", ", StepBeforeBackup(backup),
+           absl::StrCat("On the host of ", id, ", ", StepBeforeBackup(backup),
                         ", and then run 'systemctl start lamppost-backup'."),
            Verdict::Level::kNeedsAttention});
     }
     if (backup.missing_bytes() == 0) return;
     Add(section::kBackup,
         {absl::StrCat("the next backup of ", id, " may not fit on its disk"),
-         absl::StrCat("At the host of ", id, ", ", StepToMakeRoom(backup), "."), Verdict::Level::kSafe});
+         absl::StrCat("On the host of ", id, ", ", StepToMakeRoom(backup), "."), Verdict::Level::kSafe});
   }
 
   static std::string StepToMakeRoom(const kv::v1::BackupStatus& backup) {
@@ -682,9 +687,9 @@ class FindingSearch {
 
   static std::string StepBeforeBackup(const kv::v1::BackupStatus& backup) {
     if (backup.refused())
-      return "wait until the node serves or is in sync, because it saves no outdated data";
+      return "wait until the node is serving or in sync, because it does not back up stale data";
     if (backup.missing_bytes() > 0) return StepToMakeRoom(backup);
-    return backup.failed() ? "read 'journalctl -u lamppost-backup', correct the cause"
+    return backup.failed() ? "read 'journalctl -u lamppost-backup', fix the cause"
                            : "run 'systemctl enable --now lamppost-backup.timer'";
   }
 
@@ -695,20 +700,21 @@ class FindingSearch {
     };
     if (!status.set_aside().empty()) {
       warn(section::kDamage,
-           id + " has set a damaged store aside, which may hold writes that only 'lamppost rescue' finds",
-           absl::StrCat("Check its disk, and run 'lamppost rescue ", status.set_aside(0), "' at its host."));
+           id + " has quarantined a corrupt store, which may hold writes that only 'lamppost rescue' can "
+                "recover",
+           absl::StrCat("Check its disk, and run 'lamppost rescue ", status.set_aside(0), "' on its host."));
     }
     if (status.pair().witness().knows_earlier_pair()) {
       warn(
           section::kLoss,
-          "the nodes have begun empty while the witness did not answer, and lack the data of an earlier pair "
-          "at their addresses",
-          "If you need that data, restore a backup. This warning ends once both nodes have restarted.");
+          "the nodes started empty while the witness was unreachable, so they are missing the data of an "
+          "earlier pair at the same addresses",
+          "If you need that data, restore a backup. This warning disappears once both nodes have restarted.");
     }
     if (const uint64_t room_bytes = RoomForData(status); status.redis().maxmemory_bytes() > room_bytes) {
       warn(section::kFullDisk,
            absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
-                        ", but the disk of ", id, " has room for only ", RoundedByteSize(room_bytes)),
+                        ", but the disk of ", id, " has space for only ", RoundedByteSize(room_bytes)),
            "Lower the limit, or enlarge the volume, because a full disk rejects writes and evicts nothing.");
     }
     if (status.disk().nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
@@ -720,7 +726,7 @@ class FindingSearch {
     if (MsOf(status.clock_lead()) > uint64_t{kClockErrorMsMax}) {
       warn(section::kClocks,
            absl::StrCat("the hybrid clock of ", id, " is ", Duration(MsOf(status.clock_lead())),
-                        " ahead of its wall clock, so an earlier write can win"),
+                        " ahead of its wall clock, so an earlier write can win over a later one"),
            "Check the time synchronization of all hosts.");
     }
   }
@@ -749,13 +755,13 @@ class FindingSearch {
 std::string DescribeSafety(const ClusterPicture& cluster, const NodeNames& serving) {
   NodeNames replicas = cluster.members();
   if (replicas.size() == 1)
-    return Enumerate(replicas) + " serves as the only node, so only a backup survives the loss of its disk";
-  if (!cluster.IsPair()) return Enumerate(replicas) + " serve and are in sync";
+    return Enumerate(replicas) + " is the only node, so only a backup protects against the loss of its disk";
+  if (!cluster.IsPair()) return Enumerate(replicas) + " are serving and in sync";
   replicas.erase(*serving.begin());
   const std::string roles =
-      absl::StrCat(*serving.begin(), " serves, ", Enumerate(replicas), " is in sync, and ");
-  if (cluster.answers().front()->pair().has_witness()) return roles + "the witness lets either go on alone";
-  return roles + "any node may fail, but a cut would make two primaries, because there is no witness";
+      absl::StrCat(*serving.begin(), " is the primary, ", Enumerate(replicas), " is in sync, and ");
+  if (cluster.answers().front()->pair().has_witness()) return roles + "automatic failover is ready";
+  return roles + "failover is automatic, but without a witness a network partition would cause split brain";
 }
 
 std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serving,
@@ -763,25 +769,27 @@ std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serv
   if (serving.empty() && waiting.empty()) {
     NodeNames asked;  // The other members may serve clients that reach them.
     for (const kv::v1::StatusResponse* status : cluster.answers()) asked.insert(status->node_id());
-    return WithVerb(asked, "does not serve", "do not serve");
+    return WithVerb(asked, "is not serving", "are not serving");
   }
   if (serving.empty()) {
     for (const kv::v1::StatusResponse* status : cluster.answers()) {
       if (!status->pair().has_loss()) continue;
       const std::string& survivor = status->pair().loss().node_to_force();
-      return absl::StrCat(WithVerb(waiting, "waits", "wait"), " for what is missing",
+      return absl::StrCat(WithVerb(waiting, "is waiting", "are waiting"), " for the missing data",
                           MayForce(cluster, survivor) ? ", or for " + ForceCommand(survivor) : "");
     }
     const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
-    return WithVerb(waiting, "waits", "wait") + (why.empty() ? " for a primary" : ", because " + why);
+    return WithVerb(waiting, "is waiting", "are waiting") +
+           (why.empty() ? " for a primary" : ", because " + why);
   }
   if (cluster.IsPair() && serving.size() > 1)
-    return Enumerate(serving) + " each serve as a primary, so their clients can get the same lock, id or job";
-  std::string text = WithVerb(serving, "serves", "serve");
+    return Enumerate(serving) +
+           " are both primaries (split brain), so their clients can get the same lock, id or job";
+  std::string text = WithVerb(serving, cluster.IsPair() ? "is the primary" : "is serving", "are serving");
   const bool is_complete = IsAloneWithEveryWrite(cluster.AnswerOf(*serving.begin()));
   if (!waiting.empty())
-    absl::StrAppend(&text, is_complete ? ", " : ", and ", WithVerb(waiting, "waits", "wait"));
-  return is_complete ? text + ", and nothing is lost" : text;
+    absl::StrAppend(&text, is_complete ? ", " : ", and ", WithVerb(waiting, "is waiting", "are waiting"));
+  return is_complete ? text + ", and no acknowledged write is lost" : text;
 }
 
 bool IsInSentence(const Verdict& verdict, const Verdict::Finding& finding) {
@@ -796,13 +804,14 @@ std::string WriteSentence(const ClusterPicture& cluster, const Verdict& verdict,
     if (IsInSentence(verdict, finding)) clauses.push_back(finding.text);
   }
   if (verdict.level == Verdict::Level::kSafe) {
+    // Monitoring scripts search for the word "however", so it must stay.
     clauses.insert(clauses.begin(), DescribeSafety(cluster, serving));
-    return absl::StrCat("Served and safe: ", absl::StrJoin(clauses, "; however, "), ".");
+    return absl::StrCat("Healthy: ", absl::StrJoin(clauses, "; however, "), ".");
   }
   clauses.push_back(DescribeService(cluster, serving, waiting));
-  return absl::StrCat(verdict.level == Verdict::Level::kNeedsAttention ? "Served, but needs attention: "
-                      : verdict.level == Verdict::Level::kUnsafe       ? "Served, but not safe: "
-                                                                       : "Not served: ",
+  return absl::StrCat(verdict.level == Verdict::Level::kNeedsAttention ? "Needs attention: "
+                      : verdict.level == Verdict::Level::kUnsafe       ? "Degraded: "
+                                                                       : "Unavailable: ",
                       absl::StrJoin(clauses, "; "), ".");
 }
 
@@ -814,17 +823,17 @@ Verdict JudgeCluster(const std::vector<NodeStatus>& nodes) {
   const auto asked = std::ranges::find_if_not(nodes, IsWitnessAnswer);
   if (asked == nodes.end()) {
     const std::string text =
-        nodes.front().address + " is a witness, which does not know whether its nodes serve";
+        nodes.front().address + " is a witness, which does not know whether its nodes are serving";
     verdict.level = Verdict::Level::kUnknown;
-    verdict.findings = {{text, "Run 'lamppost health' at the host of a node, or name a node in --node."}};
-    verdict.sentence = absl::StrCat("No verdict: ", text, "; ask a node.");
+    verdict.findings = {{text, "Run 'lamppost health' on the host of a node, or name a node in --node."}};
+    verdict.sentence = absl::StrCat("No verdict: ", text, "; ask a node instead.");
     return verdict;
   }
   if (cluster.answers().empty()) {
-    const std::string text = absl::StrCat("no node answers (", asked->result.status.message(), ")");
+    const std::string text = absl::StrCat("no node responds (", asked->result.status.message(), ")");
     verdict.findings = {
         {text, WithSection("Check --node, the nodes, and the network to them.", section::kDown)}};
-    verdict.sentence = absl::StrCat("Not served: ", text, ".");
+    verdict.sentence = absl::StrCat("Unavailable: ", text, ".");
     return verdict;
   }
   NodeNames serving, waiting;
@@ -908,10 +917,11 @@ std::string NextStep(const Verdict& verdict) {
   const bool awaits_peer = verdict.serving.empty() && !verdict.waiting.empty() &&
                            (is_peer_down || absl::StrContains(advice, section::kCut));
   if (!awaits_peer) return Printable(advice) + "\n";
-  const std::string step = is_peer_down && verdict.waiting.size() == 1
-                               ? absl::StrCat("Bring the other node back. Only if it is gone for good, run ",
-                                              ForceCommand(verdict.waiting.front()), ".")
-                               : "Connect the nodes again. If one is gone for good, force the other.";
+  const std::string step =
+      is_peer_down && verdict.waiting.size() == 1
+          ? absl::StrCat("Bring the other node back. Only if it is permanently lost, run ",
+                         ForceCommand(verdict.waiting.front()), ".")
+          : "Reconnect the nodes. If one node is permanently lost, force a failover to the other.";
   return Printable(WithSection(step, section::kNoService)) + "\n";
 }
 

@@ -1,5 +1,5 @@
-// Decides whether the nodes serve their application, and whether they are safe. `health`, `status` and the
-// console all show this verdict; docs/reference/health.md states its rules.
+// Decides whether the nodes are healthy, need attention, are degraded or are unavailable. `health`, `status`
+// and the console all show this verdict; docs/reference/health.md states its rules.
 //
 // Pure and thread-safe.
 #ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_VERDICT_H_
@@ -23,8 +23,9 @@ struct NodeStatus {
 };
 
 struct Verdict {
-  // From best to worst. kNeedsAttention: the nodes are in sync, but their settings differ, a host trusts
-  // an old secret, or a backup is late. kUnknown: the caller has asked only a witness.
+  // From best to worst. Users see them as Healthy, Needs attention, Degraded, Unavailable and No verdict.
+  // kNeedsAttention: the nodes are in sync, but their settings differ, a host trusts an old secret, or a
+  // backup is late. kUnknown: the caller has asked only a witness.
   enum class Level { kSafe, kNeedsAttention, kUnsafe, kNotServed, kUnknown };
 
   struct Finding {

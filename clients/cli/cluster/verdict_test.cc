@@ -46,16 +46,15 @@ class VerdictTest : public ::testing::Test {
 
 TEST_F(VerdictTest, ASingleNodeWithAFullDiskDoesNotServe) {
   EXPECT_EQ(Sentence({Answer('A', "", "write_refusal: WRITE_REFUSAL_DISK_FULL disk { nearly_full: true }")}),
-            "Not served: the disk of A is full; A does not serve.");
+            "Unavailable: the disk of A is full; A is not serving.");
 }
 
 TEST_F(VerdictTest, CountsNoCopyAtANodeWithDeletedFilesEvenIfOnlyItsPeerAnswers) {
   const Verdict verdict = JudgeCluster({Answer('A', "B", in_sync_, "impaired: true files_deleted: true")});
-  EXPECT_EQ(
-      verdict.sentence,
-      "Served, but not safe: B has no copy on its disk, because files of the store were deleted, so save a "
-      "snapshot before any restart; A serves.");
-  EXPECT_THAT(NextStep(verdict), ::testing::StartsWith("At the host of B, run 'lamppost snapshot save"));
+  EXPECT_EQ(verdict.sentence,
+            "Degraded: B has no copy on its disk, because files of the store were deleted, so save a "
+            "snapshot before any restart; A is the primary.");
+  EXPECT_THAT(NextStep(verdict), ::testing::StartsWith("On the host of B, run 'lamppost snapshot save"));
 }
 
 TEST_F(VerdictTest, AdviceForAFailedBackupFollowsItsCause) {
@@ -64,14 +63,14 @@ TEST_F(VerdictTest, AdviceForAFailedBackupFollowsItsCause) {
   };
   EXPECT_THAT(advice_for(""), ::testing::HasSubstr("journalctl"));
   EXPECT_THAT(advice_for("missing_bytes: 1"), ::testing::HasSubstr("enlarge the volume"));
-  EXPECT_THAT(advice_for("refused: true"), ::testing::HasSubstr("wait until the node serves or is in sync"));
+  EXPECT_THAT(advice_for("refused: true"), ::testing::HasSubstr("wait until the node is serving or in sync"));
 }
 
 TEST_F(VerdictTest, NamesAClosedPortAlsoIfTheCallerReachesNoPeer) {
   for (const std::string refusal : {"UNKNOWN_MEMBER", "NOT_AT_ADDRESS"}) {
     const Verdict verdict =
         JudgeCluster({Answer('C', "AB", "state: NODE_STATE_NOT_A_MEMBER", kRefused + refusal)});
-    EXPECT_EQ(verdict.sentence, "Not served: A and B cannot reach C at port 1; C does not serve.");
+    EXPECT_EQ(verdict.sentence, "Unavailable: A and B cannot reach C at port 1; C is not serving.");
     EXPECT_EQ(verdict.findings.size(), 1u);
   }
 }
@@ -92,9 +91,9 @@ TEST_F(VerdictTest, TellsAClosedPortFromANewNodeBesideAMemberThatHasNeverStarted
 
 TEST_F(VerdictTest, NamesAMemberThatIsGivenUp) {
   const Verdict verdict = JudgeCluster({Answer('A', "B", "", absl::StrCat(kLost, "given_up: true"))});
-  EXPECT_EQ(verdict.sentence,
-            "Served, but not safe: B is absent, and A has stopped waiting for it, to make room; "
-            "A serves.");
+  EXPECT_EQ(
+      verdict.sentence,
+      "Degraded: B is absent, and A has stopped waiting for it in order to free disk space; A is serving.");
 }
 
 TEST_F(VerdictTest, NamesAReachedLimitOfTheData) {
@@ -103,7 +102,7 @@ TEST_F(VerdictTest, NamesAReachedLimitOfTheData) {
         {Answer('A', "B", in_sync_ + " redis { " + of_a + " }"), Answer('B', "A", in_sync_ + " redis {}")});
   };
   EXPECT_EQ(sentence_with("maxmemory_reached: true"),
-            "Served, but not safe: the data of A has reached its limit, so writes fail with OOM; A serves.");
+            "Degraded: the data of A has reached its limit, so writes fail with OOM; A is the primary.");
 }
 
 TEST_F(VerdictTest, NamesAllThatNeedsAttentionUnlessThereIsADanger) {
@@ -112,11 +111,11 @@ TEST_F(VerdictTest, NamesAllThatNeedsAttentionUnlessThereIsADanger) {
       JudgeCluster({Answer('A', "B", in_sync_, differences),
                     Answer('B', "A", in_sync_ + " backup { failed: true }", differences)});
   EXPECT_EQ(verdict.sentence,
-            "Served, but needs attention: clients would notice a fail-over, because one, and two; the latest "
-            "backup of B has failed; A serves.");
+            "Needs attention: clients would notice a failover, because one, and two; the latest "
+            "backup of B has failed; A is the primary.");
   EXPECT_EQ(ExitCodeOf(verdict), kExitNeedsAttention);
   EXPECT_EQ(Sentence({Answer('A', "B", "backup { overdue: true }", kLost)}),
-            "Served, but not safe: B is down or cut off; A serves.");
+            "Degraded: B is down or unreachable; A is serving.");
 }
 
 TEST_F(VerdictTest, NamesEachHostWithAnOldSecret) {
@@ -130,19 +129,19 @@ TEST_F(VerdictTest, NamesEachHostWithAnOldSecret) {
   const std::string both = "['new', 'old']";
   EXPECT_EQ(ExitCodeOf(judge("'new'", "'new'")), kExitDone);
   EXPECT_EQ(judge("'new'", both).sentence,
-            "Served, but needs attention: B still trusts an old secret; A serves.");
+            "Needs attention: B still trusts an old secret; A is the primary.");
   const Verdict everywhere = judge(both, both, "old_secret_tags: ['w-1', 'w_2', '$(id)']");
   EXPECT_THAT(everywhere.sentence, ::testing::HasSubstr("A, B and the witness still trust an old secret"));
   EXPECT_THAT(NextStep(everywhere),
-              ::testing::HasSubstr("run 'sed -i -e /old/d /etc/lamppost/secret' at A and B, and "
-                                   "'sed -i -e /w-1/d -e /w_2/d /etc/lamppost/secret' at the witness."));
+              ::testing::HasSubstr("run 'sed -i -e /old/d /etc/lamppost/secret' on A and B, and "
+                                   "'sed -i -e /w-1/d -e /w_2/d /etc/lamppost/secret' on the witness."));
   // The removal would separate the hosts.
   for (const Verdict& verdict : {judge(both, "'old'"), judge("'new'", "['old', 'new']"), judge(both, "[]"),
                                  judge(both, both, "lacks_new_secret: true")})
     EXPECT_THAT(NextStep(verdict), ::testing::StartsWith("First give every host the new secret"));
   EXPECT_EQ(Sentence({Answer('A', "BC", "secret_tags: 'new'"), Answer('B', "AC", "secret_tags: 'new'"),
                       Answer('C', "AB", "secret_tags: " + both)}),
-            "Served, but needs attention: C still trusts an old secret; A, B and C serve.");
+            "Needs attention: C still trusts an old secret; A, B and C are serving.");
 }
 
 TEST_F(VerdictTest, NodeServesAloneUnlessAPeerCouldTakeOver) {
@@ -169,26 +168,56 @@ TEST_F(VerdictTest, WarnsOfALimitThatDoesNotFitOnADisk) {
     };
     return Sentence({Answer('A', "B", status(100'000)), Answer('B', "A", status(free_mib_at_b))});
   };
-  EXPECT_THAT(sentence_with(101, 244), ::testing::StartsWith("Served and safe"));
+  EXPECT_THAT(sentence_with(101, 244), ::testing::StartsWith("Healthy"));
   EXPECT_THAT(
       sentence_with(101, 244),
-      ::testing::ContainsRegex("--redis-maxmemory is 101.*, but the disk of B has room for only 100"));
-  EXPECT_THAT(sentence_with(8000, 8000), ::testing::HasSubstr("the disk of B has room for only"));
+      ::testing::ContainsRegex("--redis-maxmemory is 101.*, but the disk of B has space for only 100"));
+  EXPECT_THAT(sentence_with(8000, 8000), ::testing::HasSubstr("the disk of B has space for only"));
   for (const std::string& sentence :
        {sentence_with(100, 244), sentence_with(7000, 8000), sentence_with(0, 0)})
     EXPECT_THAT(sentence, ::testing::Not(::testing::HasSubstr("however")));
 }
 
+TEST_F(VerdictTest, DescribesEachHealthySetUp) {
+  const auto pair = [](const std::string& more) {
+    return Sentence({Answer('A', "B", more), Answer('B', "A", more)});
+  };
+  EXPECT_EQ(Sentence({Answer('A', "")}),
+            "Healthy: A is the only node, so only a backup protects against the loss of its disk.");
+  EXPECT_EQ(pair(""), "Healthy: A and B are serving and in sync.");
+  EXPECT_EQ(pair(in_sync_ + Pair("witness { url: 'w' answers: true }")),
+            "Healthy: A is the primary, B is in sync, and automatic failover is ready.");
+  EXPECT_EQ(pair(in_sync_),
+            "Healthy: A is the primary, B is in sync, and failover is automatic, but without a witness a "
+            "network partition would cause split brain.");
+}
+
+// Monitoring that was set up for 1.0.0 searches the sentence for "however". The docs now recommend
+// `findings`.
+TEST_F(VerdictTest, SaysHoweverExactlyIfAHealthyVerdictHasFindings) {
+  for (const std::string& mode : {std::string(), in_sync_}) {
+    for (const std::string warning :
+         {"", "disk { nearly_full: true }", "set_aside: 'damaged-1'", "backup { missing_bytes: 1 }",
+          "redis { maxmemory_bytes: 1 }", "clock_lead { seconds: 5 }",
+          "disk { nearly_full: true } clock_lead { seconds: 5 }"}) {
+      const Verdict verdict = JudgeCluster({Answer('A', "B", mode), Answer('B', "A", mode + " " + warning)});
+      SCOPED_TRACE(verdict.sentence);
+      EXPECT_EQ(ExitCodeOf(verdict), kExitDone);
+      EXPECT_EQ(verdict.sentence.find("; however, ") == std::string::npos, warning.empty());
+      EXPECT_EQ(VerdictJson(verdict)["findings"].empty(), warning.empty());
+    }
+  }
+}
+
 TEST_F(VerdictTest, DamageIsUnsafeUntilTheStoreIsReplaced) {
   EXPECT_EQ(Sentence({Answer('A', "", "damage: 'bad block'")}),
-            "Served, but not safe: the store of A is damaged; A serves.");
+            "Degraded: the store of A is corrupt; A is serving.");
   EXPECT_EQ(
       Sentence({Answer('A', "B"), Answer('B', "A", "state: NODE_STATE_FILLING set_aside: 'damaged-1'")}),
-      "Served, but not safe: B has not received all data yet; A serves.");
-  EXPECT_EQ(
-      Sentence({Answer('A', "B"), Answer('B', "A", "set_aside: 'damaged-1'")}),
-      "Served and safe: A and B serve and are in sync; however, B has set a damaged store aside, which may "
-      "hold writes that only 'lamppost rescue' finds.");
+      "Degraded: B has not received all data yet; A is serving.");
+  EXPECT_EQ(Sentence({Answer('A', "B"), Answer('B', "A", "set_aside: 'damaged-1'")}),
+            "Healthy: A and B are serving and in sync; however, B has quarantined a corrupt store, which may "
+            "hold writes that only 'lamppost rescue' can recover.");
 }
 
 TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {
@@ -196,21 +225,22 @@ TEST_F(VerdictTest, JudgesAHiddenPeerByItsReports) {
   hidden.result.status = absl::UnavailableError("no route");
   EXPECT_EQ(ExitCodeOf(JudgeCluster({hidden, Answer('B', "A", in_sync_)})), kExitDone);
   EXPECT_EQ(Sentence({hidden, Answer('B', "A", "", "impaired: true")}),
-            "Served, but not safe: A is starting, or has a full disk or a damaged store; B serves.");
+            "Degraded: A is starting, or has a full disk or a corrupt store; B is serving.");
   EXPECT_EQ(ExitCodeOf(JudgeCluster({hidden, Answer('B', "A", in_sync_, kLost)})), kExitNotServed);
-  EXPECT_EQ(Sentence({hidden}), "Not served: no node answers (no route).");
+  EXPECT_EQ(Sentence({hidden}), "Unavailable: no node responds (no route).");
 }
 
 TEST_F(VerdictTest, AWitnessIsNoNode) {
   const NodeStatus witness = Answer('W', "", "shape: SHAPE_WITNESS");
   const Verdict verdict = JudgeCluster({witness});
-  EXPECT_EQ(verdict.sentence,
-            "No verdict: W:1 is a witness, which does not know whether its nodes serve; ask a node.");
+  EXPECT_EQ(
+      verdict.sentence,
+      "No verdict: W:1 is a witness, which does not know whether its nodes are serving; ask a node instead.");
   EXPECT_EQ(ExitCodeOf(verdict), kExitFailed);
   EXPECT_EQ(VerdictJson(verdict)["served"], false);
   NodeStatus dead{"A:1", {}};
   dead.result.status = absl::UnavailableError("no route");
-  EXPECT_EQ(Sentence({witness, dead}), "Not served: no node answers (no route).");
+  EXPECT_EQ(Sentence({witness, dead}), "Unavailable: no node responds (no route).");
   EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('W', "")})), kExitDone) << "an id alone makes no witness";
 }
 
@@ -218,7 +248,7 @@ TEST_F(VerdictTest, StartingNodesAreNotCutOff) {
   const std::string start = "state: NODE_STATE_DECIDING uptime { seconds: 0 nanos: 100000000 }";
   const std::string unknown = absl::StrCat(kLost, "node_id: ''");
   EXPECT_EQ(Sentence({Answer('A', "AB", start, unknown), Answer('B', "AB", start, unknown)}),
-            "Not served: A and B have just started, and are not connected yet; A and B do not serve.");
+            "Unavailable: A and B have just started, and are not connected yet; A and B are not serving.");
 }
 
 TEST_F(VerdictTest, NamesEachCutOnce) {
@@ -226,30 +256,31 @@ TEST_F(VerdictTest, NamesEachCutOnce) {
   for (NodeStatus* node : {&a, &b}) Merge(kLost, node->result.response.mutable_peers(1));
   const Verdict verdict = JudgeCluster({a, b, Answer('C', "AB", "", kLost)});
   EXPECT_EQ(FormatVerdict(verdict, Colour::kOff),
-            "Served, but not safe: C is cut off from A and B; A, B and C serve.\n"
-            "Check the network and the firewall between them. "
-            "See docs/pair/troubleshooting.md#the-link-is-cut.\n");
+            "Degraded: a network partition separates C from A and B; A, B and C are serving.\n"
+            "Check the network and the firewall between these nodes. "
+            "See docs/pair/troubleshooting.md#the-network-is-partitioned.\n");
 }
 
 TEST_F(VerdictTest, TheNextStepDependsOnWhetherTheRemainingNodeServes) {
   EXPECT_EQ(NextStep(JudgeCluster({Answer('A', "B", in_sync_), Answer('B', "A", in_sync_)})), "");
   EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", Pair("primary: 'A' in_sync: 'A'"), kLost)})),
               ::testing::EndsWith("troubleshooting.md#a-node-is-down.\n"));
-  EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + Pair(""), kLost)})),
-              ::testing::EndsWith(
-                  "run 'lamppost hand-over --force A'. See docs/pair/troubleshooting.md#no-node-serves.\n"));
+  EXPECT_THAT(
+      NextStep(JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + Pair(""), kLost)})),
+      ::testing::EndsWith(
+          "run 'lamppost hand-over --force A'. See docs/pair/troubleshooting.md#no-node-is-serving.\n"));
   const std::string forced = Pair("primary: 'A' in_sync: 'A' witness { answers: true forced: true }");
   EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", forced, kLost)})),
-              ::testing::EndsWith("troubleshooting.md#a-node-is-gone-for-good.\n"));
+              ::testing::EndsWith("troubleshooting.md#a-node-is-permanently-lost.\n"));
 }
 
 TEST_F(VerdictTest, PromisesThatNothingIsLostOnlyWithTheConsentOfAWitness) {
   const auto alone = [](const std::string& witness) {
     return Sentence({Answer('A', "B", Pair("primary: 'A' in_sync: 'A' " + witness), kLost)});
   };
-  const std::string start = "Served, but not safe: B is down or cut off; A serves";
+  const std::string start = "Degraded: B is down or unreachable; A is the primary";
   EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' vouches: true }"),
-            start + ", and nothing is lost.");
+            start + ", and no acknowledged write is lost.");
   EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' named: 'B' }"), start + ".");
   EXPECT_EQ(alone("witness { url: 'w' answers: true vouches: true knows_earlier_pair: true }"), start + ".");
   EXPECT_EQ(alone("witness { url: 'w' answers: true named: 'A' forced: true }"), start + ".");
@@ -269,7 +300,7 @@ TEST_F(VerdictTest, NamesALossAndTheNodeToForce) {
   const std::string waiting =
       "state: NODE_STATE_JOINING" + Pair("loss { description: 'A has lost its store' node_to_force: 'B' }");
   EXPECT_EQ(Sentence({Answer('A', "B", waiting), Answer('B', "A", waiting)}),
-            "Not served: A has lost its store; A and B wait for what is missing, or for "
+            "Unavailable: A has lost its store; A and B are waiting for the missing data, or for "
             "'lamppost hand-over --force B'.");
 }
 

@@ -71,7 +71,8 @@ void ExplainNotConnected(const Arguments& arguments, Failure* failure) {
 
 // Without the defaults of its host, the command has called port 8000 in plain text.
 void ExplainMissingSudo(const Arguments& arguments, Failure* failure) {
-  constexpr char kAdvice[] = "only root has the token for the node of this host; run the command with sudo";
+  constexpr char kAdvice[] =
+      "only root can read the token for the node on this host; run the command with sudo";
   if (!arguments.lacks_sudo) return;
   const std::string reason = ErrorReason(failure->status);
   if (reason == reasons::kPlainText) failure->status = WithMessage(failure->status, kAdvice);
@@ -269,7 +270,7 @@ std::string Context::Describe(const Failure& failure) const {
 int Context::Report(Failure failure) {
   ExplainWrongServer(arguments_.verb, &failure);
   if (ErrorReason(failure.status) == reasons::kSessionLost && !arguments_.session_file.empty())
-    failure.hint = absl::StrCat("remove ", arguments_.session_file, " to begin a new session");
+    failure.hint = absl::StrCat("remove ", arguments_.session_file, " to start a new session");
   ExplainNotConnected(arguments_, &failure);
   ExplainMissingSudo(arguments_, &failure);
   *io_.err << Describe(failure) << std::flush;
@@ -385,7 +386,7 @@ absl::StatusOr<DirectoryEntry> Directory::Find(absl::string_view node_id) const 
     absl::StrAppend(out, entry.node_id);
   });
   return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
-                   absl::StrCat("there is no node '", node_id, "'; there are ", known));
+                   absl::StrCat("there is no node '", node_id, "'; the nodes are ", known));
 }
 
 }  // namespace lamppost::cli

@@ -52,10 +52,11 @@ std::string InterruptText(const Context& context, const rpc::Json& params, const
                           const std::vector<Address>& servers) {
   const Arguments& arguments = context.arguments();
   Failure failure;
-  failure.status = MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
-                             absl::StrCat("a signal ended the command; the call may or may not have taken "
-                                          "effect, request id ",
-                                          request_id));
+  failure.status =
+      MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
+                absl::StrCat("the command was interrupted by a signal; the call may or may not have taken "
+                             "effect, request id ",
+                             request_id));
   failure.outcome = client::Outcome::kUnknown;
   failure.request_id = request_id;
   failure.retry_command = RetryCommand(WithServers(arguments.functions, servers), params, request_id);

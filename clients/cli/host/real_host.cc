@@ -200,7 +200,7 @@ class RealSetupHost : public SetupHost {
     if (context_->arguments().setup.is_confirmed || context_->arguments().restore.is_confirmed)
       return absl::OkStatus();
     if (io.in_kind != InputKind::kTerminal) return Refusal("confirm this with --yes");
-    *io.err << "Type yes to go on: " << std::flush;
+    *io.err << "Type yes to continue: " << std::flush;
     std::string typed;
     std::getline(*io.in, typed);
     absl::StripAsciiWhitespace(&typed);
@@ -241,7 +241,7 @@ absl::Status InstallFile(const SetupFile& file, const passwd& service) {
   unlink(temporary.c_str());
   return MakeError(
       absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
-      absl::StrCat("cannot write ", file.path, ": ", reason, "; correct that, and run this command again"));
+      absl::StrCat("cannot write ", file.path, ": ", reason, "; fix that, and run this command again"));
 }
 
 // The archive does not bring these folders, and the service must be able to enter them with any umask.
@@ -259,7 +259,7 @@ absl::Status ReplaceMember(const Server& self, const Server& replaced, const sec
   if (status.ok()) status = client.AddMember(replaced.address.Url(Transport::kTls), replaced.id).status;
   if (status.ok()) return status;
   return WithMessage(status, absl::StrCat("cannot replace ", replaced.id, ": ", status.message(),
-                                          "; correct that, and run this command again"));
+                                          "; fix that, and run this command again"));
 }
 
 absl::Status RestoreInto(const std::string& directory, const Server& self, const DataExchange& data) {
@@ -292,7 +292,7 @@ absl::StatusOr<std::string> ExchangeData(const Server& self, const DataExchange&
   if (status.ok() && !data.backup.empty()) status = RenameDurably(restored, data.directory);
   if (status.ok()) return former;
   return WithMessage(status, absl::StrCat(status.message(), "; ", self.id,
-                                          " is stopped. Correct that, and run this command again"));
+                                          " is stopped. Fix that, and run this command again"));
 }
 
 }  // namespace
@@ -326,7 +326,7 @@ absl::Status StartUnits(const HostChanges& changes) {
   if (status.ok())
     status = FactsOfServer(changes.self.LocalAddress(), secrets->front(), Patience::kWaitForStart).status();
   if (status.ok()) return status;
-  return absl::UnavailableError(absl::StrCat("the files are written, but the server does not run (",
+  return absl::UnavailableError(absl::StrCat("the files are written, but the server is not running (",
                                              status.message(), "); read 'journalctl -u ", changes.self.Unit(),
                                              "', and run 'lamppost setup'"));
 }

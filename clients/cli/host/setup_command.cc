@@ -122,20 +122,20 @@ std::string SetupJson(const SetupRequest& request, const SetupPlan& plan) {
 
 std::string InvitationText(const SetupPlan& plan, const Server& server) {
   std::string text = absl::StrCat(
-      "\nAt ", server.address.host, " (", server.is_witness() ? "the witness " : "node ", server.id,
+      "\nOn ", server.address.host, " (", server.is_witness() ? "the witness " : "node ", server.id,
       "), run:\n  ", plan.CommandFor(server), "\nIt asks for this secret:\n  ", plan.SecretFor(server), "\n");
   if (server.is_witness()) return text;
   const std::vector<std::string> left_out =
       CopySettings(plan.settings, plan.layout, plan.changes.self, server).left_out;
   if (left_out.empty()) return text;
-  return absl::StrCat(text, "It does not get these settings, which belong to this host: ",
+  return absl::StrCat(text, "These settings are specific to this host, and are not copied: ",
                       absl::StrJoin(left_out, ", "), "\n");
 }
 
 std::string FormerDataText(const std::string& folder) {
   return folder.empty() ? ""
                         : absl::StrCat("Its former data is in ", folder,
-                                       "; delete that once you have checked the pair.\n");
+                                       "; delete that directory once you have checked the pair.\n");
 }
 
 std::string SetupText(const SetupRequest& request, const SetupPlan& plan, const std::string& former_data) {
@@ -150,8 +150,9 @@ std::string SetupText(const SetupRequest& request, const SetupPlan& plan, const 
                     FormerDataText(former_data));
   }
   if (const std::optional<Server>& replaced = plan.changes.replaced) {
-    absl::StrAppend(&text, "The old ", replaced->id, " is removed, and ", self.id, " waits for the new one. ",
-                    "Give applications on other hosts its address.\n");
+    absl::StrAppend(&text, "The old ", replaced->id, " is removed, and ", self.id,
+                    " is waiting for the new host. ",
+                    "Give the new address to applications on other hosts.\n");
   }
   if (request.joins && !plan.changes.files.empty() &&
       absl::StrContains(plan.backup_settings, "_BACKUP_COMMAND=")) {
@@ -159,12 +160,14 @@ std::string SetupText(const SetupRequest& request, const SetupPlan& plan, const 
                     "Once the nodes are in\nsync, try it with 'systemctl start lamppost-backup'.\n");
   }
   if (plan.is_secret_added)
-    absl::StrAppend(&text, "It also keeps the secret of another pair. If that is gone, delete its line in ",
-                    kSecretPath, ".\n");
-  if (plan.is_secret_unchecked) text += "Its secret is not checked yet, because this host reaches no node.\n";
+    absl::StrAppend(
+        &text, "It also keeps the secret of another pair. If that pair no longer exists, delete its line in ",
+        kSecretPath, ".\n");
+  if (plan.is_secret_unchecked)
+    text += "Its secret is not checked yet, because this host cannot reach any node.\n";
   for (const Server& server : InvitedServers(request, plan)) text += InvitationText(plan, server);
   if (Invites(request, plan)) absl::StrAppend(&text, "\n", ApplicationText(request, plan));
-  return text + "\nWhen all hosts are set up, check at a node:\n  lamppost health --wait 1m\n";
+  return text + "\nWhen all hosts are set up, check on a node:\n  lamppost health --wait 1m\n";
 }
 
 bool NeedsJoinAtPeer(const RestorePlan& plan) {
@@ -178,12 +181,12 @@ std::string RestoreText(const RestorePlan& plan, const std::string& former_data)
                         ", so nothing was changed. To begin a restore, leave out --join.\n");
   }
   if (!NeedsJoinAtPeer(plan)) {
-    return absl::StrCat(id, plan.peer ? " copies the backup.\n" : " has the backup.\n",
+    return absl::StrCat(id, plan.peer ? " is copying the backup.\n" : " has the backup.\n",
                         FormerDataText(former_data), "\nCheck the pair:\n  lamppost health --wait 1h\n");
   }
   return absl::StrCat(
-      id, " has the backup, and serves it once ", plan.peer->id, " has given up any old data.\n",
-      FormerDataText(former_data), "\nAt ", plan.peer->address.host, " (node ", plan.peer->id,
+      id, " has the backup, and will serve it once ", plan.peer->id, " has stopped using its old data.\n",
+      FormerDataText(former_data), "\nOn ", plan.peer->address.host, " (node ", plan.peer->id,
       "), run:\n  lamppost restore --join\nIf that host is lost, run here:\n  lamppost setup --replace ",
       plan.peer->id, "=ADDRESS\n");
 }
@@ -200,7 +203,7 @@ int CancelRestart(Context* context, const SetupPlan& plan, const absl::Status& r
   if (const absl::Status status = Install(undo, plan.secret).status(); !status.ok())
     return context->Report(status);
   return context->ReportUsage(
-      absl::StrCat(refusal.message(), ". ", undo.self.id, " goes on with its former settings."));
+      absl::StrCat(refusal.message(), ". ", undo.self.id, " keeps running with its former settings."));
 }
 
 }  // namespace

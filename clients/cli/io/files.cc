@@ -247,7 +247,7 @@ absl::Status AtomicFile::Restart() {
   if (kind_ == Kind::kInPlace) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
                      absl::StrCat("the transfer was interrupted, and ", path_,
-                                  " has received only a part; discard it, and run the command again"));
+                                  " is incomplete; discard it, and run the command again"));
   }
   if (fseek(file_, 0, SEEK_SET) != 0 || ftruncate(fileno(file_), 0) != 0) return Error("write");
   return absl::OkStatus();

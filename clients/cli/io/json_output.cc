@@ -89,7 +89,7 @@ void UnquoteIntegers(const google::protobuf::Descriptor& type, nlohmann::json* o
 absl::StatusOr<Json> ParseJson(absl::string_view text) {
   if (absl::StartsWith(text, "REDIS0") || absl::StartsWith(text, "VALKEY0") || text == "*2" ||
       absl::StartsWith(text, "*2\r"))
-    return Wrong("the input is a file of Redis; use lamppost import");
+    return Wrong("the input is a Redis file; use lamppost import");
   // In UTF-16, every other byte of Latin text is NUL, and the parser would stop at the first one.
   if (absl::StartsWith(text, "\xff\xfe") || absl::StartsWith(text, "\xfe\xff") ||
       absl::StrContains(text, '\0')) {
@@ -151,7 +151,7 @@ absl::StatusOr<Json> MessageJson(const google::protobuf::Message& message) {
   }
   return MakeError(
       absl::StatusCode::kInternal, reasons::kBadAnswer,
-      absl::StrCat("cannot print the answer as JSON: ",
+      absl::StrCat("cannot print the response as JSON: ",
                    status.ok() ? "a value is invalid" : std::string(status.message()), "; use -o table"));
 }
 

@@ -16,7 +16,7 @@ absl::Status RunToItsEnd(std::vector<std::string> words) {
   if (posix_spawnp(&child, pointers[0], nullptr, nullptr, pointers.data(), environ) == 0)
     waitpid(child, &result, 0);
   if (result == 0) return absl::OkStatus();
-  return absl::FailedPreconditionError(absl::StrCat("'", absl::StrJoin(words, " "), "' has failed"));
+  return absl::FailedPreconditionError(absl::StrCat("'", absl::StrJoin(words, " "), "' failed"));
 }
 
 std::vector<std::string> EnvironmentWith(const std::map<std::string, std::string>& variables) {

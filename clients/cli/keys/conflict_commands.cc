@@ -223,9 +223,9 @@ void AddIncrements(const DetailedVersion& version, TextTable* table) {
       {"  base", absl::StrCat(increments.start(),
                               increments.has_base() ? " from " + ReadableVersion(increments.base()) : "")});
   for (const kv::v1::CounterPart& part : increments.parts()) {
-    table->Add({"  added", absl::StrCat(Printable(part.sum()), " at ", Printable(part.node_id()),
+    table->Add({"  added", absl::StrCat(Printable(part.sum()), " on ", Printable(part.node_id()),
                                         part.has_last() ? ", last in " + ReadableVersion(part.last())
-                                                        : ", in finished incarnations")});
+                                                        : ", in past incarnations")});
   }
   if (increments.sum() != version.value().text())
     table->Add({"  overflow", absl::StrCat("the exact sum is ", Printable(increments.sum()))});
@@ -249,11 +249,11 @@ std::string RuleText(const Conflict& conflict) {
         return "the last put or delete won; a SET that only renews the same value does not count as one";
       return "a put or delete replaces concurrent increments, even those with a higher version";
     case kv::v1::CONFLICT_RULE_EXPIRY:
-      return "the value had expired at the winner's node before the loser arrived";
+      return "the value had expired on the winner's node before the loser arrived";
     case kv::v1::CONFLICT_RULE_TYPE:
       return "both nodes created the key; the type with the latest addition won";
     case kv::v1::CONFLICT_RULE_UNDO:
-      return "a former primary undid this write, which it had neither replicated nor acknowledged";
+      return "a former primary rolled back this write, which it had neither replicated nor acknowledged";
     default:
       return "the greater timestamp won";
   }
@@ -290,7 +290,7 @@ std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour
   const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
   return absl::StrCat(
       Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
-      ValueText(conflict, conflict.loser()), IsUndo(conflict) ? "  undone, back to  " : "  lost to  ",
+      ValueText(conflict, conflict.loser()), IsUndo(conflict) ? "  rolled back to  " : "  lost to  ",
       HasWinner(conflict) ? WinnerVersionText(conflict) + " " : "", WinnerValueText(conflict), "  ",
       Styled(EnumWord(conflict.resolution()), is_open ? Style::kBusy : Style::kGood, colour), "\n");
 }
@@ -320,7 +320,7 @@ std::string DescribeConflicts(const kv::v1::ListConflictsResponse& ledger, Colou
   for (const Conflict& conflict : ledger.conflicts()) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     TextTable sides;
-    sides.Add({IsUndo(conflict) ? "  undone" : "  lost", ReadableVersion(conflict.loser().version()),
+    sides.Add({IsUndo(conflict) ? "  rolled back" : "  lost", ReadableVersion(conflict.loser().version()),
                ValueText(conflict, conflict.loser()),
                KnownWritesText(conflict, conflict.loser(), conflict.winner())});
     sides.Add({IsUndo(conflict) ? "  restored" : "  won", WinnerVersionText(conflict),
@@ -395,7 +395,7 @@ std::string ArrivalText(const kv::v1::Arrival& arrival) {
     case kv::v1::ARRIVAL_WAY_FULL:
       return absl::StrCat(at, "from ", from, " in a full Sync");
     case kv::v1::ARRIVAL_WAY_REPAIR:
-      return absl::StrCat(at, "from ", from, " to repair missing or damaged data");
+      return absl::StrCat(at, "from ", from, " to repair missing or corrupt data");
     case kv::v1::ARRIVAL_WAY_RESTORED:
       return "from a snapshot file";
     default:
@@ -407,7 +407,7 @@ std::string WonText(const ExplainResponse& response) {
   size_t losers = 0;
   for (const kv::v1::Conflict& rival : response.rivals()) {
     if (FromProto(rival.winner().version()) != FromProto(response.current().version())) continue;
-    if (IsUndo(rival)) return "because a later write was undone";
+    if (IsUndo(rival)) return "because a later write was rolled back";
     ++losers;
   }
   if (losers == 0) return "without conflict";
@@ -427,7 +427,7 @@ std::string StableText(const ExplainResponse& response) {
   if (response.stable()) {
     return absl::StrCat(
         "all ", response.members(), " members have it on disk",
-        response.current().deleted() ? ": will be collected after --tombstone-retention" : "");
+        response.current().deleted() ? ": will be garbage-collected after --tombstone-retention" : "");
   }
   std::string text;
   for (const kv::v1::StabilityBlocker& blocker : response.blocked_by()) {
@@ -464,7 +464,7 @@ void AddFieldWrites(const ExplainResponse& response, TextTable* table) {
     if (write.removed()) absl::StrAppend(&text, " removed");
     table->Add({IsSet(response.current().value()) ? "  member" : "  field",
                 absl::StrCat(Printable(text), "  by ", ReadableVersion(write.version()),
-                             write.hidden() ? ", ended by a deletion or an expiry" : "")});
+                             write.hidden() ? ", superseded by a deletion or an expiry" : "")});
   }
   if (response.has_more_field_writes()) table->Add({"  field", "… and more: select one with --field"});
 }
@@ -477,7 +477,7 @@ void AddCurrent(const ExplainResponse& response, TextTable* table) {
   if (current.merged()) {
     // The header of a collection does not tell a merge from the other writes that add no element.
     absl::StrAppend(&version, current.value().has_collection()
-                                  ? ", a merge, a removal of elements, or a change of a consumer group"
+                                  ? ", a merge, a removal of elements, or a change to a consumer group"
                                   : ", written by that node to merge concurrent versions");
   }
   table->Add({"  version", version});
@@ -515,7 +515,7 @@ std::string FormatExplanation(const client::Result<ExplainResponse>& result, Out
   if (response.has_more_rivals()) table.Add({"  rival", "… and more: lamppost conflicts"});
   const bool is_explained = response.has_current() || std::ranges::any_of(response.rivals(), IsUndo);
   return absl::StrCat(Styled(Headline(response), Style::kBold, colour), "\n",
-                      is_explained ? "" : "  never written, or deleted and its tombstone collected\n",
+                      is_explained ? "" : "  never written, or deleted and its tombstone garbage-collected\n",
                       table.Render(colour, kAnyWidth));
 }
 

@@ -210,7 +210,7 @@ TEST(ExplainFormatTest, DescribesHowTheVersionArrived) {
   expect(kv::v1::ARRIVAL_WAY_WRITTEN, "written by this node");
   expect(kv::v1::ARRIVAL_WAY_LIVE, "sent by C when it was written");
   expect(kv::v1::ARRIVAL_WAY_FULL, "from C in a full Sync");
-  expect(kv::v1::ARRIVAL_WAY_REPAIR, "from C to repair missing or damaged data");
+  expect(kv::v1::ARRIVAL_WAY_REPAIR, "from C to repair missing or corrupt data");
 }
 
 TEST(ExplainFormatTest, NamesTheMembersThatBlockStability) {
@@ -229,7 +229,7 @@ TEST(ExplainFormatTest, DescribesDeletedExpiredAndMissingKeys) {
   auto result = ExampleExplanation();
   result.response.mutable_current()->set_deleted(true);
   EXPECT_THAT(AsTable(result), StartsWith("x is deleted\n"));
-  EXPECT_THAT(AsTable(result), HasSubstr("will be collected after --tombstone-retention"));
+  EXPECT_THAT(AsTable(result), HasSubstr("will be garbage-collected after --tombstone-retention"));
   result.response.mutable_current()->set_replaces_expired(true);
   EXPECT_THAT(AsTable(result), StartsWith("x expired and was deleted\n"));
   result = ExampleExplanation();

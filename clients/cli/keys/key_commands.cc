@@ -191,7 +191,7 @@ int WriteGuarded(Context* context, kv::v1::WriteOperation* operation, Single* si
 std::string PatternHint(const std::string& key) {
   const std::string stem = key.substr(0, key.find('*'));
   const bool is_prefix = !stem.empty() && stem.size() + 1 == key.size();
-  return absl::StrCat("* is no wildcard. To delete all keys with a prefix: lamppost del --prefix ",
+  return absl::StrCat("* is not a wildcard. To delete all keys with a prefix: lamppost del --prefix ",
                       is_prefix ? ShellQuote(stem) : "PREFIX", "\n");
 }
 

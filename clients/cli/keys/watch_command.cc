@@ -310,9 +310,9 @@ absl::Status RunEventCommand(const std::string& command, const kv::v1::WatchEven
   }
   if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return absl::OkStatus();
   const std::string how = WIFEXITED(status) ? absl::StrCat("exited with code ", WEXITSTATUS(status))
-                                            : absl::StrCat("was ended by signal ", WTERMSIG(status));
+                                            : absl::StrCat("was terminated by signal ", WTERMSIG(status));
   return MakeError(absl::StatusCode::kAborted, reasons::kCommandFailed,
-                   absl::StrCat("the command ", how, " at ", EventName(event), " of ", event.key(),
+                   absl::StrCat("the command ", how, " on ", EventName(event), " of ", event.key(),
                                 ", version ", ToString(FromProto(event.version()))));
 }
 

@@ -68,9 +68,9 @@ TEST_F(EventCommandTest, SucceedsIfTheCommandDoesNotReadALargeValue) {
 TEST_F(EventCommandTest, ReportsTheExitCodeOrSignalOfAFailedCommand) {
   const absl::Status code = Run("exit 7", ExampleEvent());
   EXPECT_EQ(ErrorReason(code), "COMMAND_FAILED");
-  EXPECT_EQ(code.message(), "the command exited with code 7 at put of it's, version 17@A.2");
+  EXPECT_EQ(code.message(), "the command exited with code 7 on put of it's, version 17@A.2");
   EXPECT_EQ(Run("kill -9 $$", ExampleEvent()).message(),
-            "the command was ended by signal 9 at put of it's, version 17@A.2");
+            "the command was terminated by signal 9 on put of it's, version 17@A.2");
 }
 
 }  // namespace

@@ -107,8 +107,8 @@ class LockCommand {
     }
     if (!released.ok()) {
       context_->Report(WithMessage(
-          released,
-          absl::StrCat("cannot release the lock, so it may stay taken for its TTL: ", released.message())));
+          released, absl::StrCat("cannot release the lock, so waiters may have to wait for its TTL: ",
+                                 released.message())));
     }
     if (ending_signal_ == SIGINT) {
       // A shell leaves its loop after Ctrl-C only if the signal itself has ended the process.

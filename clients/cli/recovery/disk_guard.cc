@@ -69,14 +69,14 @@ absl::Status DiskGuard::CheckRoomFor(uint64_t bytes) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
                      absl::StrCat("the backup does not fit: ", node, " needs ", RoundedByteSize(needed_bytes),
                                   " to stay free on the same disk, and ", RoundedByteSize(disk->free_bytes),
-                                  " are left; make room there, or use another disk"));
+                                  " are left; free some disk space, or use another disk"));
   };
   absl::Status status;
   for (const auto& [node_id, needed_bytes] : needed_bytes_)
     status.Update(check("the node " + node_id, needed_bytes));
   for (const Address& node : context_->arguments().nodes) {
     if (answered_.contains(node.HostPort())) continue;
-    status.Update(check(absl::StrCat("the silent node at ", node.HostPort(), " possibly"),
+    status.Update(check(absl::StrCat("the unreachable node at ", node.HostPort(), " possibly"),
                         kv::RoomOfNode(UINT64_MAX, kUsualReserveBytes)));
   }
   return status;

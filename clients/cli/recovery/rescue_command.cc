@@ -304,8 +304,7 @@ class RescueAtNode {
       return RescueAtNode(context_, AtReplica::kFail).Run();
     if (summary_.outcome == RescueOutcome::kPartlyMerged) {
       failure->outcome = client::Outcome::kUnknown;
-      failure->hint =
-          "the node has merged a part of the writes; keep clients away, and run the command again";
+      failure->hint = "the node has merged some of the writes; keep clients away, and run the command again";
     }
     return context_->Report(*failure);
   }
@@ -332,7 +331,8 @@ class RescueAtNode {
 
   std::string WhyNotThisStore() const {
     const std::string& cluster = store_.identity().cluster;
-    if (!store_.Owner().IsSet()) return "cannot tell whose store this is; use 'rescue --all' and 'load'";
+    if (!store_.Owner().IsSet())
+      return "cannot tell which node this store belongs to; use 'rescue --all' and 'load'";
     if ((!cluster.empty() && cluster != node_.cluster) ||
         store_.state().cluster_id.IsForeignTo(node_.state.cluster_id))
       return "the store belongs to another cluster; name one of its nodes in --node, or use 'rescue --all'";
@@ -408,8 +408,7 @@ class RescueAtNode {
     }
     *context_->io().err
         << "warning: only " << node_.node_id
-        << " may have the rescued writes so far; keep DIR until 'lamppost health' says that the data is safe"
-        << std::endl;
+        << " may have the rescued writes so far; keep DIR until 'lamppost health' says Healthy" << std::endl;
   }
 
   bool RedirectToPeer() {
@@ -474,7 +473,8 @@ int RunRescue(Context* context) {
     return context->ReportUsage("rescue does not overwrite FILE; name a new file");
   if (!arguments.rescue.all) {
     if (arguments.nodes.size() == 1) return RescueAtNode(context, RescueAtNode::AtReplica::kRedirect).Run();
-    return context->ReportUsage("rescue needs a single node; name the one that lacks the writes in --node");
+    return context->ReportUsage(
+        "rescue needs a single node; in --node, name the node that is missing the writes");
   }
   const absl::StatusOr<std::unique_ptr<AtomicFile>> file = CreateRescueFile(arguments.file);
   if (!file.ok()) return context->ReportUsage(file.status().message());

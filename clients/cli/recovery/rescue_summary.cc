@@ -20,7 +20,7 @@ std::string CountedKeys(uint64_t count) {
 
 void AppendUnshownKeys(size_t keys, std::string* text) {
   if (keys > kRescuedKeysShownMax)
-    absl::StrAppend(text, "  and ", keys - kRescuedKeysShownMax, " more, which -o json names\n");
+    absl::StrAppend(text, "  and ", keys - kRescuedKeysShownMax, " more, which -o json lists\n");
 }
 
 void AppendRescueList(absl::string_view what, const std::set<std::string>& keys, std::string* text) {
@@ -126,20 +126,20 @@ Json RescueJson(const RescueSummary& summary, const ReadableStore& store) {
 
 std::string RescueHeadline(const RescueSummary& summary, const ReadableStore& store) {
   constexpr char kWhy[] =
-      "The nodes have had writes of clients, or another rescue, that this store does not know. They may "
-      "have\n"
-      "forgotten what a merge needs, so that it would drop increments or bring finished jobs back.\n";
+      "The nodes have accepted client writes, or another rescue, that this store has not seen. They may\n"
+      "have discarded metadata that a merge needs, so a merge could lose increments or bring finished\n"
+      "jobs back.\n";
   const std::string read = "read " + CountedKeys(store.keys());
   switch (summary.outcome) {
     case RescueOutcome::kNothingLacking:
-      return absl::StrCat(read, "; the nodes lack nothing readable, so nothing was changed\n");
+      return absl::StrCat(read, "; the nodes already have every readable write, so nothing was changed\n");
     case RescueOutcome::kMerged:
       return absl::StrCat(read, ", and rescued ", summary.keys, " to node ", summary.node_id, "\n");
     case RescueOutcome::kNotMerged:
-      return absl::StrCat(read, "; too late for a merge, so nothing was changed at the nodes\n", kWhy);
+      return absl::StrCat(read, "; too late for a merge, so nothing was changed on the nodes\n", kWhy);
     case RescueOutcome::kPartlyMerged:
-      return absl::StrCat(read, ", and merged only a part of the writes, because a client wrote meanwhile\n",
-                          kWhy);
+      return absl::StrCat(
+          read, ", and merged only some of the writes, because a client wrote in the meantime\n", kWhy);
     case RescueOutcome::kExported:
       return absl::StrCat(read, ", and rescued ", summary.keys, " to ", summary.file, " for 'load'\n");
   }
@@ -169,15 +169,15 @@ std::string FormatRescue(const RescueSummary& summary, const ReadableStore& stor
   const auto& [unconfirmed, affected, concurrent, undecodable] = summary.shortcomings;
   std::string text = RescueHeadline(summary, store);
   AppendUnreadable(summary, store, &text);
-  AppendBothSides(absl::StrCat("with writes that the nodes lack, saved in ", Printable(summary.file)),
+  AppendBothSides(absl::StrCat("with writes that the nodes are missing, saved in ", Printable(summary.file)),
                   summary.values, &text);
-  AppendBothSides("deleted or expired in the store, and in no file", summary.deletions, &text);
-  AppendRescueList("to check, because the damage may hide later writes or removals", affected, &text);
+  AppendBothSides("deleted or expired in the store, and not saved in a file", summary.deletions, &text);
+  AppendRescueList("to check, because the corruption may hide later writes or removals", affected, &text);
   if (summary.outcome == RescueOutcome::kMerged)
-    AppendRescueList("to check, because the node had unacknowledged writes of them", concurrent, &text);
+    AppendRescueList("to check, because the node had unacknowledged writes to them", concurrent, &text);
   AppendRescueList(summary.outcome == RescueOutcome::kExported
                        ? "to check, because their latest writes may be unacknowledged"
-                       : "left out, because an undo would take their latest writes back",
+                       : "left out, because their latest writes are unconfirmed and would be rolled back",
                    unconfirmed, &text);
   AppendRescueList("left out, because only 'rescue --all' can read their latest writes", undecodable, &text);
   if (!summary.values.empty()) {
@@ -188,7 +188,7 @@ std::string FormatRescue(const RescueSummary& summary, const ReadableStore& stor
         "right.\n";
   }
   if (!summary.deletions.empty())
-    text += "Delete a key at the nodes only if your application has not written it again.\n";
+    text += "Delete a key on the nodes only if your application has not written it again.\n";
   return text;
 }
 

@@ -229,8 +229,8 @@ int RunSave(Context* context) {
     return exit_code;
   if (source.condition == kv::v1::SNAPSHOT_CONDITION_NONE) {
     *context->io().err
-        << "warning: this snapshot may lack acknowledged writes, and may have unconfirmed ones. "
-           "That disk may be all that is left, so keep it until you have checked the data."
+        << "warning: this snapshot may be missing acknowledged writes, and may contain unconfirmed writes. "
+           "The node's disk may be the last copy of the data, so keep it until you have checked the data."
         << std::endl;
   }
   return PrintSaved(context, saved, file);
@@ -283,7 +283,7 @@ std::string RunBackupCommand(const std::string& command, const std::string& file
   ProcessGroup group;
   if (group.Start({"/bin/sh", "-c", command + (names_file ? "" : " \"$1\""), "sh", file}, EnvironmentWith({}),
                   before) != 0)
-    return "cannot start";
+    return "could not be started";
   if (AwaitGroup(&group, absl::Milliseconds(timeout_ms),
                  [&] { return (room = guard->CheckRoomFor(0)).ok(); }))
     return group.wait_status() == 0 ? "" : "has failed";
@@ -292,8 +292,8 @@ std::string RunBackupCommand(const std::string& command, const std::string& file
     group.Signal(signal);
     if (AwaitGroup(&group, room.ok() ? absl::Seconds(5) : absl::Milliseconds(50), [] { return true; })) break;
   }
-  return room.ok() ? absl::StrCat("has not ended within ", FormatDurationMs(timeout_ms))
-                   : "was stopped, because the node's disk runs out of room";
+  return room.ok() ? absl::StrCat("did not finish within ", FormatDurationMs(timeout_ms))
+                   : "was stopped, because the node's disk is running out of space";
 }
 
 // Deletes old backups before it runs the command, so that a command that keeps failing does not fill the
@@ -327,7 +327,7 @@ int Rotate(Context* context, const std::filesystem::path& folder) {
   if (problem.empty()) return kExitDone;
   // The command can contain a password.
   return context->Report(absl::FailedPreconditionError(absl::StrCat(
-      "the backup is saved, but the command that gets it ", problem, "; check LAMPPOST_BACKUP_COMMAND")));
+      "the backup is saved, but the backup command ", problem, "; check LAMPPOST_BACKUP_COMMAND")));
 }
 
 int RunRotate(Context* context) {

@@ -62,7 +62,7 @@ absl::StatusOr<std::optional<Installation>> FindInstallation(SetupHost* host) {
     const std::string text = host->Read(SettingsPathOf(id)).value_or("");
     if (found || !absl::StrContains(text, kSettingsMark)) {
       return Refusal(SettingsPathOf(id),
-                     " belongs to a node that was set up by hand; go on by hand, or run "
+                     " belongs to a node that was set up by hand; continue by hand, or run "
                      "'systemctl disable --now lamppost-kv@",
                      id, "' and move that file away");
     }
@@ -84,7 +84,7 @@ absl::StatusOr<Layout> LayoutOf(Installation node) {
 }
 
 std::string ServerSettings(const Layout& layout, const Server& self) {
-  std::string text = absl::StrCat(kSettingsMark, " You can add each option of lamppost-kv(8).\n");
+  std::string text = absl::StrCat(kSettingsMark, " You can add any option of lamppost-kv(8).\n");
   const auto add = [&text](const char* name, const auto& value) {
     absl::StrAppend(&text, name, "=", value, "\n");
   };
@@ -111,7 +111,7 @@ std::string ServerSettings(const Layout& layout, const Server& self) {
 std::string BackupSchedule(const Server& self) {
   const int number = self.id[0] - 'A';
   return absl::StrCat(
-      "# Each node has its own hour. For another time:  systemctl edit lamppost-backup.timer\n",
+      "# Each node backs up at a different hour. To change the time:  systemctl edit lamppost-backup.timer\n",
       "[Timer]\nOnCalendar=\nOnCalendar=*-*-* ", absl::Dec(number % 2 * 12 + number / 2, absl::kZeroPad2),
       ":00 UTC\nRandomizedDelaySec=0\n");
 }

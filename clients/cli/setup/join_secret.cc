@@ -24,8 +24,8 @@ absl::StatusOr<JoinSecret> JoinSecret::Parse(absl::string_view text) {
     if (is_decoded && parsed.Text() == text) return parsed;
   }
   return absl::InvalidArgumentError(
-      "the secret is incomplete or has a typing error; copy the whole line that 'lamppost setup' prints at a "
-      "node of the cluster. If a terminal on the way cuts long lines, use --secret-file");
+      "the secret is incomplete or has a typo; copy the whole line that 'lamppost setup' prints on a "
+      "node of the cluster. If your terminal truncates long lines, use --secret-file");
 }
 
 std::string JoinSecret::Text() const {

@@ -42,7 +42,7 @@ absl::StatusOr<Layout> Layout::Parse(const std::vector<std::string>& hosts, absl
   if (hosts.empty() || hosts.size() > kSetupNodesMax)
     return absl::InvalidArgumentError(absl::StrCat("name the addresses of 1 to ", kSetupNodesMax, " hosts"));
   if (!witness.empty() && hosts.size() != 2)
-    return absl::InvalidArgumentError("a witness decides which of two nodes serves; name two hosts");
+    return absl::InvalidArgumentError("a witness is a tiebreaker between two nodes; name two hosts");
   Layout layout;
   layout.is_pair = is_pair || !witness.empty() || redis_port != 0;
   if (layout.is_pair && hosts.size() > 2) {

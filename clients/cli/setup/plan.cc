@@ -19,11 +19,11 @@ namespace lamppost::cli {
 namespace {
 
 absl::Status RefuseLoss(const std::string& survivor, const std::string& lost) {
-  return Refusal(survivor, " does not serve, so it may lack writes that only ", lost, " had. If ", lost,
+  return Refusal(survivor, " is not serving, so it may be missing writes that only ", lost, " had. If ", lost,
                  " has only just failed, or the witness is down, wait until ", survivor,
-                 " serves. Otherwise bring ", lost,
+                 " is serving. Otherwise bring ", lost,
                  " back with its disk, or accept the loss with 'lamppost hand-over --force ", survivor,
-                 "' at ", survivor, ". Then run this command again");
+                 "' on ", survivor, ". Then run this command again");
 }
 
 // `health --wait` would not return while the witness is lost.
@@ -93,7 +93,7 @@ class Planner {
     if (is_as_installed && !installed_)
       return Refusal("this host is not set up yet; name the hosts, as in 'lamppost setup 10.0.0.1 10.0.0.2'");
     if (is_as_installed && installed_->id == kWitnessId)
-      return Refusal("this host is a witness, which does not know its nodes; run 'lamppost setup' at a node");
+      return Refusal("this host is a witness, which does not know its nodes; run 'lamppost setup' on a node");
     absl::StatusOr<Layout> layout = is_as_installed ? LayoutOf(*installed_)
                                                     : Layout::Parse(request_.hosts, request_.witness,
                                                                     request_.redis_port, request_.is_pair);
@@ -109,9 +109,9 @@ class Planner {
     const auto lost = std::ranges::find(servers, parts[0], &Server::id);
     if (lost == servers.end())
       return Refusal("there is no host ", parts[0],
-                     "; name the lost one by its id, as in --replace A=10.0.0.4");
+                     "; name the lost host by its id, as in --replace A=10.0.0.4");
     if (lost->id == installed_->id)
-      return Refusal("this host is ", lost->id, "; run the command at a remaining node");
+      return Refusal("this host is ", lost->id, "; run the command on a surviving node");
     if (!lost->is_witness()) replaced_ = *lost;
     old_address_ = lost->address;
     if (parts.size() == 1) return absl::OkStatus();
@@ -128,11 +128,12 @@ class Planner {
       if (server.id == id) named.push_back(server);
     }
     if (!id.empty() && named.empty())
-      return Refusal("there is no host ", id, "; the hosts are A, B and so on in their order, and W");
+      return Refusal("there is no host ", id,
+                     "; the nodes are A, B and so on, in the order of their addresses, and the witness is W");
     if (named.empty() && local.empty()) {
       return Refusal(
-          "this host has none of these addresses; compare them with 'ip address'. If the others "
-          "reach this host through NAT, say which one it is, as in --id A");
+          "this host has none of these addresses; compare them with 'ip address'. If the other hosts reach "
+          "this host through NAT, specify its id, as in --id A");
     }
     self_ = named.empty() ? local[0] : named[0];
     for (const Server& server : local) {
@@ -141,7 +142,7 @@ class Planner {
                      server.id, "; each node and the witness need a host of their own");
     }
     if (self_.is_witness() && is_new_cluster())
-      return Refusal("this host is the witness; run the command at a node first, and then here with --join");
+      return Refusal("this host is the witness; run the command on a node first, and then here with --join");
     return absl::OkStatus();
   }
 
@@ -160,11 +161,10 @@ class Planner {
     if (!before.ok()) return before.status();
     const std::string command_before = before->Command();
     if (before->is_pair != layout_.is_pair) {
-      return Refusal(
-          "this host is already set up as a ", before->is_pair ? "pair" : "cluster", ", with '",
-          command_before,
-          "', and its data keeps that shape; set up new hosts, and move the data with 'lamppost dump' and "
-          "'lamppost load'");
+      return Refusal("this host is already set up as a ", before->is_pair ? "pair" : "cluster", ", with '",
+                     command_before,
+                     "', and the mode of its data cannot change; set up new hosts, and move the data with "
+                     "'lamppost dump' and 'lamppost load'");
     }
     if (layout_.witness) before->witness = layout_.witness;
     changes_witness_ = before->Command() != command_before;
@@ -211,7 +211,7 @@ class Planner {
       if (id != self_.id && absl::StrContains(id, '.')) continue;  // Was set aside.
       if (id == self_.id && !request_.backup.empty()) continue;
       return Refusal(
-          path, " has the data of an earlier installation; move it to another folder",
+          path, " has the data of an earlier installation; move it to another directory",
           id == self_.id && !self_.is_witness() ? ", or add --join if its cluster still runs" : "");
     }
     return absl::OkStatus();
@@ -220,7 +220,8 @@ class Planner {
   absl::Status CheckPort(int port, absl::string_view advice) {
     const absl::Status status = host_->CheckPortIsFree(port);
     if (status.ok()) return status;
-    return Refusal(status.message(), "; 'ss -ltnp sport = ", port, "' shows by which program. ", advice);
+    return Refusal(status.message(), "; 'ss -ltnp sport = ", port, "' shows which program uses the port. ",
+                   advice);
   }
 
   absl::Status CheckPorts() {
@@ -229,11 +230,11 @@ class Planner {
       if (secrets.ok() && host_->AskServer(self_.LocalAddress(), secrets->front()).ok())
         return absl::OkStatus();
     }
-    const absl::Status status =
-        CheckPort(self_.address.port, "Stop it, or name another port at all hosts, as in HOST:8100");
+    const absl::Status status = CheckPort(
+        self_.address.port, "Stop that program, or name another port on all hosts, as in HOST:8100");
     if (!status.ok() || self_.is_witness() || layout_.redis_port == 0) return status;
     return CheckPort(layout_.redis_port,
-                     "If that is your Redis, move it first: see docs/pair/set-up.md#move-from-a-redis");
+                     "If that is your Redis, move it first: see docs/pair/set-up.md#migrate-from-redis");
   }
 
   absl::StatusOr<bool> IsListening(const Server& server) {
@@ -275,7 +276,7 @@ class Planner {
       secret_ = present_secrets_.front();
     } else if (installed_) {
       return Refusal(kSecretPath,
-                     " is missing; 'lamppost setup' at another node prints the command for this host");
+                     " is missing; 'lamppost setup' on another node prints the command for this host");
     } else {
       absl::StatusOr<security::Secret> made = security::Secret::Make();
       if (!made.ok()) return made.status();
@@ -283,9 +284,10 @@ class Planner {
       is_secret_new_ = true;
     }
     if (secret_->is_for_witness() == self_.is_witness()) return CheckPresentSecrets();
-    return Refusal(self_.is_witness()
-                       ? "the witness must not get the secret of the nodes; its own begins with lpw_"
-                       : "a node cannot use the secret of the witness; its own begins with lps_");
+    return Refusal(
+        self_.is_witness()
+            ? "the witness must not get the secret of the nodes; the secret of a witness begins with lpw_"
+            : "a node cannot use the secret of the witness; the secret of a node begins with lps_");
   }
 
   absl::Status AskForSecret() {
@@ -296,7 +298,7 @@ class Planner {
     if (given->command != layout_.Command()) {
       return Refusal("this secret was printed for '", given->command,
                      " --join', which differs from this command; ",
-                     "use the command and the secret that 'lamppost setup' prints at a node");
+                     "use the command and the secret that 'lamppost setup' prints on a node");
     }
     secret_ = given->secret;
     access_ = given->access;
@@ -324,7 +326,7 @@ class Planner {
     is_secret_added_ = self_.is_witness() && present_secrets_.front().is_for_witness() &&
                        present_secrets_.size() < security::kWitnessSecretsMax;
     if (is_secret_added_) return absl::OkStatus();
-    return Refusal(kSecretPath, " already has another secret. If no cluster uses that one any more, run ",
+    return Refusal(kSecretPath, " already has another secret. If no cluster uses that secret any more, run ",
                    "'systemctl stop ", self_.Unit(), "; mv ", kSecretPath,
                    " /root/old.secret', and then this command again");
   }
@@ -352,13 +354,13 @@ class Planner {
     if (!present && request_.joins) return absl::OkStatus();
     if (!present && installed_)
       return Refusal(kAccessPath,
-                     " is missing; 'lamppost setup' at another node prints the command for this host");
+                     " is missing; 'lamppost setup' on another node prints the command for this host");
     if (!present && backup_ && !backup_->users.empty()) {
       access_ = backup_->users;
       return security::AccessList::Parse(access_).status();
     }
     if (present && !installed_ && request_.joins && *present != access_)
-      return Refusal(kAccessPath, " has other users than the cluster; move it away");
+      return Refusal(kAccessPath, " lists different users than the cluster has; move it away");
     std::string password;
     if (request_.keeps_password || !present) {
       const auto got = request_.keeps_password ? host_->AskUserForPassword() : security::MakeToken();
@@ -410,8 +412,8 @@ class Planner {
     }
     // Behind NAT, the address of this host may still lead to its predecessor.
     if (!installed_ && host_->AskServer(self_.address, *secret_).ok())
-      return Refusal(self_.id, " answers at ", self_.address.HostPort(),
-                     ", which is another host; switch it off first");
+      return Refusal(self_.id, " responds at ", self_.address.HostPort(),
+                     ", which is another host; shut that host down first");
     std::vector<std::string> failures;
     for (const Server& node : layout_.nodes) {
       if (node.id == self_.id) continue;
@@ -427,10 +429,10 @@ class Planner {
         return starts_empty && facts->MayLackWrites() ? RefuseLoss(node.id, self_.id) : absl::OkStatus();
       }
       return Refusal("the node at ", node.address.HostPort(),
-                     " has another order of the hosts, shape, witness or Redis "
-                     "port; use the command that 'lamppost setup' prints there");
+                     " has a different host order, mode, witness or Redis port; use the command that "
+                     "'lamppost setup' prints there");
     }
-    return Refusal("no other node answers with this secret (", absl::StrJoin(failures, "; "),
+    return Refusal("no other node responds with this secret (", absl::StrJoin(failures, "; "),
                    "); check the addresses, the firewall, and that the secret is from this cluster",
                    changes_witness_ ? ". If the other node is lost, too, replace it before the witness" : "");
   }
@@ -448,7 +450,7 @@ class Planner {
     is_secret_unchecked_ = failures.empty();
     if (is_secret_unchecked_) return absl::OkStatus();
     return Refusal("the secret is outdated or from another cluster, because no node matches it (",
-                   absl::StrJoin(failures, "; "), "); 'lamppost setup' at a node prints the current one");
+                   absl::StrJoin(failures, "; "), "); 'lamppost setup' on a node prints the current secret");
   }
 
   // A node that has never met the lost one has no member to remove. At the further nodes of a cluster, the
@@ -463,10 +465,10 @@ class Planner {
     }
     const absl::StatusOr<ServerFacts> own = host_->AskServer(self_.LocalAddress(), *secret_);
     if (!own.ok())
-      return Refusal(self_.id, " does not run; start it with 'lamppost setup', and then try again");
+      return Refusal(self_.id, " is not running; start it with 'lamppost setup', and then try again");
     if (own->reached_peers.contains(id) || host_->AskServer(old_address_, *secret_).ok()) {
-      return Refusal(id, " answers at ", old_address_.HostPort(),
-                     ", and setup replaces only a node that is off; to move it, switch it off first");
+      return Refusal(id, " responds at ", old_address_.HostPort(),
+                     ", and setup replaces only a node that is down; to move the node, shut it down first");
     }
     const absl::StatusOr<bool> is_listening = IsListening(*replaced_);
     if (!is_listening.ok()) return is_listening.status();
@@ -478,7 +480,9 @@ class Planner {
     return host_->Confirm(absl::StrCat(
         "A new host at ", replaced_->address.host, " will take the place of ", id, ". The old ", id,
         " must stay off, and can never serve again.\n",
-        layout_.witness ? "" : absl::StrCat("Writes that only ", id, " had, as after a cut, are lost.\n")));
+        layout_.witness ? ""
+                        : absl::StrCat("Writes that only ", id,
+                                       " had, for example after a network partition, are lost.\n")));
   }
 
   absl::Status ConfirmRestore() {
@@ -513,9 +517,9 @@ class Planner {
     if (!*stops_service) return absl::OkStatus();
     return host_->Confirm(absl::StrCat(
         "This change restarts ", self_.id, ", and no other node can take over, so the service stops.\n",
-        layout_.witness
-            ? absl::StrCat("If the other node does not answer, ", self_.id, " may then need a force.\n")
-            : "",
+        layout_.witness ? absl::StrCat("If the other node does not respond, ", self_.id,
+                                       " may then need a forced failover.\n")
+                        : "",
         "To avoid that, ", kAwaitPeer, ".\n"));
   }
 

@@ -175,7 +175,7 @@ TEST_F(SetupPlanTest, NodesTakeTheirBackupsAtDifferentTimes) {
 
 TEST_F(SetupPlanTest, WitnessGetsOnlyItsOwnSecretAndNoBackup) {
   const SetupPlan first = Install("a");
-  EXPECT_THAT(RefusalAt("w"), HasSubstr("run the command at a node first"));
+  EXPECT_THAT(RefusalAt("w"), HasSubstr("run the command on a node first"));
   EXPECT_THAT(RefusalAt("w", first.SecretFor({"B", {}})), HasSubstr("must not get the secret of the nodes"));
   const std::string secret = first.SecretFor(*first.layout.witness);
   EXPECT_THAT(RefusalAt("b", secret), HasSubstr("cannot use the secret of the witness"));
@@ -202,7 +202,7 @@ TEST_F(SetupPlanTest, RejectsEachTruncationAndTypingErrorOfTheSecret) {
     std::string mistyped = secret;
     mistyped[i] = secret[i] == 'a' ? 'b' : 'a';
     EXPECT_THAT(RefusalAt("b", secret.substr(0, i)), HasSubstr("incomplete")) << i;
-    EXPECT_THAT(RefusalAt("b", mistyped), HasSubstr("typing error")) << i;
+    EXPECT_THAT(RefusalAt("b", mistyped), HasSubstr("has a typo")) << i;
   }
   EXPECT_EQ(RefusalAt("b", " " + secret + "\r\n"), "");
 }
@@ -266,7 +266,7 @@ TEST_F(SetupPlanTest, HostBehindNatNamesItself) {
 TEST_F(SetupPlanTest, JoinsOnlyTheClusterThatTheCommandDescribes) {
   const std::string secret = Install("a").SecretFor({"B", {}});
   const std::string of_witness = hosts_["a"].running->SecretFor({kWitnessId, {}});
-  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node answers with this secret"));
+  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node responds with this secret"));
   const auto names_the_command =
       HasSubstr("printed for 'lamppost setup a b --witness w --redis-port 6379 --join'");
   const SetupRequest right = request_;
@@ -308,7 +308,7 @@ TEST_F(SetupPlanTest, NodeThatHasLostItsSecretChecksTheNewOne) {
   const SetupPlan first = InstallAll();
   hosts_["b"].ports.clear();
   hosts_["b"].files.erase(kSecretPath);
-  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node answers with this secret"));
+  EXPECT_THAT(RefusalAt("b", ForeignSecretFor("B")), HasSubstr("no other node responds with this secret"));
   EXPECT_EQ(RefusalAt("b", first.SecretFor({"B", {}})), "");
 }
 
@@ -380,7 +380,7 @@ TEST_F(SetupPlanTest, AddsAWitnessWhileTheOtherNodeRunsAndKeepsOwnSettings) {
   Install("a");
   EXPECT_EQ(text, before + "\nLAMPPOST_KV_WITNESS=https://w:8001\n");
   hosts_["a"].running.reset();
-  EXPECT_THAT(RefusalAt("b"), HasSubstr("no other node answers"));
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("no other node responds"));
 }
 
 TEST_F(SetupPlanTest, OptionsForRedisReachTheOtherNodeAndCanBeAddedLater) {
@@ -512,11 +512,11 @@ TEST_F(ReplacementTest, OriginalCommandOfTheSurvivorUndoesNothing) {
 }
 
 TEST_F(ReplacementTest, NeverDisplacesANodeThatAnswersAndNeverForces) {
-  EXPECT_THAT(RefusalAt("b"), HasSubstr("A answers at a:8000"));
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("A responds at a:8000"));
   hosts_.erase("a");
   ServerFacts& survivor = hosts_["b"].state;
   survivor.reached_peers = {"A"};
-  EXPECT_THAT(RefusalAt("b"), HasSubstr("A answers"));
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("A responds"));
   survivor.reached_peers.clear();
   hosts_["b"].agrees = false;
   EXPECT_EQ(RefusalAt("b"), "not confirmed");
@@ -531,7 +531,7 @@ TEST_F(ReplacementTest, NeverDisplacesANodeThatAnswersAndNeverForces) {
 TEST_F(ReplacementTest, RestoredNodeThatHasNeverMetItsPeerOnlyRestarts) {
   hosts_.erase("a");
   hosts_["b"].state = {.id = "", .is_new = true, .peers = {""}};
-  EXPECT_THAT(RefusalAt("b"), HasSubstr("may lack writes"));  // It may have lost its disk.
+  EXPECT_THAT(RefusalAt("b"), HasSubstr("may be missing writes"));  // It may have lost its disk.
   hosts_["b"].state.cluster_id = "restored";
   const SetupPlan plan = Install("b");
   EXPECT_FALSE(plan.changes.replaced);
@@ -546,7 +546,7 @@ TEST_F(SetupPlanTest, NewHostsGetTheUsersOfTheBackupAndCanKeepTheOldSecret) {
   EXPECT_TRUE(Plan("a", "").value().is_secret_new);
   request_.secret_file = "/old.secret";
   const SetupPlan plan = Install("a");
-  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("from 1970-01-01"), HasSubstr("give out an id again")));
+  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("from 1970-01-01"), HasSubstr("issue an id again")));
   EXPECT_EQ(plan.secret, old);
   EXPECT_EQ(plan.changes.data.value().backup, "/backup");
   EXPECT_TRUE(Accepts("a", "old"));
@@ -587,14 +587,14 @@ TEST_F(RestorePlanTest, SecondNodeGivesUpItsDataOnlyForARestoredBackup) {
   EXPECT_EQ(Outcome("a", {}), "/daily");
   hosts_["a"].state = {.id = "", .cluster_id = "new", .is_new = true};
   hosts_["b"].state.is_primary = true;
-  EXPECT_THAT(Outcome("a", join_), HasSubstr("run this command at B"));
+  EXPECT_THAT(Outcome("a", join_), HasSubstr("run this command on B"));
   EXPECT_EQ(Outcome("b", join_), "copy");
   EXPECT_THAT(Outcome("b", {}), HasSubstr("A has already restored a backup"));
 
   hosts_["b"].running.reset();  // After an interruption.
   EXPECT_EQ(Outcome("b", join_), "copy");
   hosts_["a"].state = {.id = "", .cluster_id = "new", .is_primary = true};
-  EXPECT_THAT(Outcome("b", join_), HasSubstr("does not wait with a restored backup"));
+  EXPECT_THAT(Outcome("b", join_), HasSubstr("is not waiting with a restored backup"));
 }
 
 TEST_F(RestorePlanTest, SecondNodeAlsoJoinsABackupThatWasForcedInItsAbsence) {
@@ -602,7 +602,7 @@ TEST_F(RestorePlanTest, SecondNodeAlsoJoinsABackupThatWasForcedInItsAbsence) {
   EXPECT_EQ(Outcome("b", join_), "copy");
   EXPECT_THAT(Outcome("b", {}), HasSubstr("A has already restored a backup"));
   hosts_["a"].state.peers = {"B"};  // A has the data from before a restore at B.
-  EXPECT_THAT(Outcome("b", join_), HasSubstr("does not wait with a restored backup"));
+  EXPECT_THAT(Outcome("b", join_), HasSubstr("is not waiting with a restored backup"));
 }
 
 TEST_F(RestorePlanTest, AsksFirstAndNeedsABackup) {

@@ -12,7 +12,7 @@ namespace lamppost::cli {
 namespace {
 
 constexpr char kCostOfRestore[] =
-    "All later writes are discarded. Counters go back, so the application can give out an id again,\n"
+    "All later writes are discarded. Counters are rolled back, so the application can issue an id again,\n"
     "and finished jobs can run again.\n";
 
 class RestorePlanner {
@@ -67,12 +67,12 @@ class RestorePlanner {
   absl::Status Restore() {
     if (peer_.ok() && peer_->WaitsWithBackup() && !SharesClusterWithPeer()) {
       return Refusal(peer_->id, " has already restored a backup; copy it with 'lamppost restore --join', or ",
-                     "restore another one at ", peer_->id);
+                     "restore another backup on ", peer_->id);
     }
     const std::string path = BackupPath();
     if (path.empty())
       return Refusal(kBackupFolder,
-                     " has no backup with keys; name a file, or run this command at the other node");
+                     " has no backup with keys; name a file, or run this command on the other node");
     const absl::StatusOr<BackupFacts> backup = ReadBackupFor(layout_, path, host_);
     if (!backup.ok()) return backup.status();
     plan_.changes.data = ExchangeFor(node_.id, node_.settings, path);
@@ -84,12 +84,12 @@ class RestorePlanner {
     if (!plan_.peer) return Refusal("this node has no peer; leave out --join");
     const std::string& peer = plan_.peer->id;
     if (!peer_.ok())
-      return Refusal(peer, " does not answer (", peer_.status().message(), "); start it first");
+      return Refusal(peer, " does not respond (", peer_.status().message(), "); start it first");
     if (SharesClusterWithPeer()) return absl::OkStatus();
     if (!peer_->WaitsWithBackup()) {
-      return Refusal(peer, " does not wait with a restored backup; ",
+      return Refusal(peer, " is not waiting with a restored backup; ",
                      own_.ok() && own_->WaitsWithBackup()
-                         ? "this node does, so run this command at " + peer
+                         ? "this node has restored the backup, so run this command on " + peer
                          : "to begin a restore, leave out --join. To start this node, run 'lamppost setup'");
     }
     plan_.changes.data = ExchangeFor(node_.id, node_.settings, "");
@@ -100,10 +100,10 @@ class RestorePlanner {
   absl::Status Confirm(const std::string& description) {
     if (own_.ok() && own_->has_deleted_files) {
       return host_->Confirm(absl::StrCat(
-          description, "The present data of ", node_.id, " is lost, because its files ",
+          description, "The current data of ", node_.id, " will be lost, because its files ",
           "were deleted. If you have no snapshot of it, first run 'lamppost snapshot save FILE'.\n"));
     }
-    return host_->Confirm(absl::StrCat(description, "The present data of ", node_.id, " is kept as ",
+    return host_->Confirm(absl::StrCat(description, "The current data of ", node_.id, " is kept as ",
                                        plan_.changes.data->directory, ".before-TIME.\n"));
   }
 
@@ -138,7 +138,7 @@ absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::strin
   if (!backup.ok()) return Refusal("cannot restore ", path, ": ", backup.status().message());
   if (backup->is_pair == layout.is_pair) return backup;
   return Refusal(path, " is the backup of a ", backup->is_pair ? "pair" : "cluster",
-                 ", and its data keeps that shape; set up hosts with the same shape");
+                 ", and the mode of its data cannot change; set up the hosts in the same mode");
 }
 
 std::string DescribeRestore(const std::string& path, const BackupFacts& backup) {

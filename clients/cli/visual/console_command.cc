@@ -130,7 +130,7 @@ class LiveTrace {
   std::thread thread_;
 };
 
-// The page sends the answers that it shows, so its headline agrees with its tables: [{"address", "status" or
+// The page sends the statuses that it shows, so its headline agrees with its tables: [{"address", "status" or
 // "error"}, …]. Returns VerdictJson.
 HttpAnswer AnswerWithVerdict(const std::string& body) {
   const absl::StatusOr<Json> list = ParseJson(body);

@@ -41,7 +41,7 @@ absl::StatusOr<std::string> AwaitProtectedPair(ScenarioRunner* runner) {
     }
     return true;
   };
-  const std::string what = "both nodes are in sync, and the witness knows that";
+  const std::string what = "both nodes are in sync, and automatic failover is ready";
   if (absl::Status status = runner->Await(what, is_protected, kFailoverStepTimeoutMs); !status.ok())
     return status;
   runner->PrintResult(absl::StrCat(what, "; the primary is ", primary));
@@ -68,16 +68,16 @@ class FailoverPlay {
   // lost.
   absl::Status CutOffPrimary() {
     const absl::Status status = Cut(primary_, "witness", "the witness");
-    return status.ok() ? Cut(replica_, primary_.node_id, primary_.node_id + ", but not the other direction")
+    return status.ok() ? Cut(replica_, primary_.node_id, primary_.node_id + ", in this direction only")
                        : status;
   }
 
   absl::Status LoseAnswer() {
     const auto attempt = Attempt(replica_, "increment", ", which forwards the call to " + primary_.node_id);
-    if (attempt.ok()) return ScenarioRunner::UnexpectedResult("the increment was answered during the cut");
+    if (attempt.ok()) return ScenarioRunner::UnexpectedResult("the increment succeeded during the partition");
     if (ErrorReason(attempt.status) == reasons::kNoPrimary) return TooSlow();
     if (ErrorReason(attempt.status) != reasons::kPrimaryLost) return attempt.status;
-    runner_.PrintResult("PRIMARY_LOST: the client cannot know whether its increment has counted");
+    runner_.PrintResult("PRIMARY_LOST: the client cannot know whether its increment was applied");
     return absl::OkStatus();
   }
 
@@ -95,7 +95,7 @@ class FailoverPlay {
   absl::Status AwaitTakeOver() {
     absl::Status status =
         AwaitPrimaryAt(&runner_, replica_, replica_.node_id,
-                       absl::StrCat("the witness lets ", replica_.node_id, " serve alone, as the primary"));
+                       absl::StrCat(replica_.node_id, " is the new primary, with the witness's consent"));
     if (status.ok()) status = runner_.RenewFaults();  // The next step can take as long again.
     if (!status.ok()) return status;
     return AwaitPrimaryAt(&runner_, primary_, "", primary_.node_id + " is no longer the primary");
@@ -103,10 +103,10 @@ class FailoverPlay {
 
   absl::Status RetryAtFormerPrimary() {
     const auto attempt = Attempt(primary_, "retry", "");
-    if (attempt.ok()) return ScenarioRunner::UnexpectedResult("the former primary has answered the retry");
+    if (attempt.ok()) return ScenarioRunner::UnexpectedResult("the former primary accepted the retry");
     if (ErrorReason(attempt.status) != reasons::kNoPrimary) return attempt.status;
-    runner_.PrintResult(absl::StrCat("NO_PRIMARY: ", primary_.node_id,
-                                     " refuses the attempt, because its data may be out of date"));
+    runner_.PrintResult(
+        absl::StrCat("NO_PRIMARY: ", primary_.node_id, " refuses the retry, because its data may be stale"));
     return absl::OkStatus();
   }
 
@@ -117,11 +117,11 @@ class FailoverPlay {
     const std::string version = ToString(FromProto(response.version()));
     if (!response.replayed() || response.value() != 1 || version != version_) {
       return ScenarioRunner::UnexpectedResult(absl::StrCat("expected the retry to repeat the result 1 of ",
-                                                           version_, ", but it has returned ",
-                                                           response.value(), " of ", version));
+                                                           version_, ", but it returned ", response.value(),
+                                                           " of ", version));
     }
     runner_.PrintResult(absl::StrCat(
-        replica_.node_id, " knows the request id, and repeats the first result: ", kCounterKey, " = 1"));
+        replica_.node_id, " recognizes the request id, and returns the first result: ", kCounterKey, " = 1"));
     return absl::OkStatus();
   }
 
@@ -129,19 +129,19 @@ class FailoverPlay {
     kv::v1::LinkFault fault;
     fault.set_to(to);
     fault.set_cut(true);
-    return runner_.SetFault(from, fault, absl::StrCat("cut from ", from.node_id, " to ", words));
+    return runner_.SetFault(from, fault, absl::StrCat("cut the link from ", from.node_id, " to ", words));
   }
 
   client::Result<kv::v1::IncrementResponse> Attempt(ScenarioNode& node, const std::string& verb,
                                                     const std::string& remark) {
-    runner_.PrintAction(absl::StrCat(verb, " ", kCounterKey, " at ", node.node_id, remark));
+    runner_.PrintAction(absl::StrCat(verb, " ", kCounterKey, " on ", node.node_id, remark));
     return runner_.AttemptIncrement(node, kCounterKey, request_id_, kFailoverStepTimeoutMs);
   }
 
   static absl::Status TooSlow() {
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kNoPrimary,
-        "the fail-over began before the increment had reached both nodes; run the scenario again, "
+        "the failover began before the increment had reached both nodes; run the scenario again, "
         "or give the nodes a longer --failover-timeout");
   }
 
@@ -156,16 +156,17 @@ class FailoverPlay {
 
 absl::Status RunFailoverScenario(ScenarioRunner* runner) {
   runner->PrintTitle(
-      "Fail-over. An increment is on both disks, but its primary is cut off before it answers");
+      "Failover. An increment is on both disks, but a network partition isolates the primary before it "
+      "responds");
   runner->PrintExpectation(
-      "the replica becomes the primary; a retry with the same request id gets the first result there, so the "
-      "increment counts once");
+      "the replica becomes the primary, and returns the first result for a retry with the same request id, "
+      "so the increment is applied once");
   const absl::StatusOr<std::string> primary = AwaitProtectedPair(runner);
   if (!primary.ok()) return primary.status();
   const size_t first = *primary == runner->a().node_id ? 0 : 1;
   absl::Status status = FailoverPlay(runner, &runner->nodes()[first], &runner->nodes()[1 - first]).Run();
   if (!status.ok()) return status;
-  runner->PrintAction("the cuts end");
+  runner->PrintAction("heal the partition");
   status = runner->ClearFaults();
   if (status.ok()) status = AwaitProtectedPair(runner).status();
   return status.ok() ? runner->AwaitConverged() : status;

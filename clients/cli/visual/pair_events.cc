@@ -38,9 +38,9 @@ PairNote NoteOnRoles(const kv::v1::TraceEvent& traced, const std::optional<std::
   return {"pair", primary.empty() ? "has no primary" : "is the replica of " + primary};
 }
 
-// The answer is an event of its own. A primary that is cut off may never send it.
+// The response is a separate event, and a partitioned primary may never send it.
 std::string WordsOfReplay(const kv::v1::TraceEvent& traced) {
-  std::string words = "knows the request id, and does not run the call again";
+  std::string words = "recognizes the request id, and does not run the call again";
   const std::string& result = traced.error().empty() ? traced.detail() : traced.error();
   if (!result.empty()) absl::StrAppend(&words, "; its result was ", result);
   if (traced.write_counter() == 0) return words;
@@ -68,17 +68,18 @@ std::optional<PairNote> PairNoteOf(const kv::v1::TraceEvent& traced,
     case kv::v1::TRACE_EVENT_KIND_CONFIRMATION:
       return PairNote{diagram::kConfirmation, absl::StrCat("learns that ", peer, " has confirmed ", detail)};
     case kv::v1::TRACE_EVENT_KIND_CLAIM:
-      return PairNote{"claim", "asks the witness for the right to serve alone"};
+      return PairNote{"claim", "asks the witness for consent to serve without its peer"};
     case kv::v1::TRACE_EVENT_KIND_CLAIM_GRANTED:
-      return PairNote{"granted", "the witness agrees"};
+      return PairNote{"granted", "the witness consents"};
     case kv::v1::TRACE_EVENT_KIND_CLAIM_REFUSED:
       return PairNote{"refused", "the witness refuses"};
     case kv::v1::TRACE_EVENT_KIND_CLAIM_UNANSWERED:
-      return PairNote{"unanswered", "the witness does not answer"};
+      return PairNote{"unanswered", "the witness does not respond"};
     case kv::v1::TRACE_EVENT_KIND_PAIR:
       return NoteOnRoles(traced, former_primary, event.node);
     case kv::v1::TRACE_EVENT_KIND_UNDO:
-      return PairNote{"undo", absl::StrCat("undoes its unacknowledged writes of ", diagram::KeysOf(event))};
+      return PairNote{"undo",
+                      absl::StrCat("rolls back its unacknowledged writes of ", diagram::KeysOf(event))};
     case kv::v1::TRACE_EVENT_KIND_REPLAY:
       return PairNote{"replay", WordsOfReplay(traced)};
     default:

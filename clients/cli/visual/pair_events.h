@@ -1,5 +1,5 @@
 // Turns the trace events that only the nodes of a pair report into events of a diagram. A call that the
-// replica forwards becomes a message, and each step of a fail-over becomes a note in words. Pure.
+// replica forwards becomes a message, and each step of a failover becomes a note in words. Pure.
 #ifndef LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
 #define LAMPPOST_CLIENTS_CLI_VISUAL_PAIR_EVENTS_H_
 
@@ -11,7 +11,7 @@
 
 namespace lamppost::cli {
 
-// Whether a diagram hides the event of a pair by default: it concerns no key and is no step of a fail-over,
+// Whether a diagram hides the event of a pair by default: it concerns no key and is no step of a failover,
 // or it only inspects one node.
 bool IsQuietAtPair(const kv::v1::TraceEvent& traced);
 

@@ -80,9 +80,9 @@ TEST_F(PairEventsTest, AFilterOfKeysKeepsTheStepsOfAFailover) {
   Report('A', "", "PAIR", 1);
   Report('A', "", "UNDO", 1, "keys: 'x' entries: 2");
   EXPECT_THAT(Rows("x"), ElementsAre("A 1: (primary) is the primary",
-                                     "A 1: (primary) asks the witness for the right to serve alone",
+                                     "A 1: (primary) asks the witness for consent to serve without its peer",
                                      "A 1: (primary) the witness refuses", "A 1: is no longer the primary",
-                                     "A 1: undoes its unacknowledged writes of x and 1 more"));
+                                     "A 1: rolls back its unacknowledged writes of x and 1 more"));
 }
 
 TEST_F(PairEventsTest, RowsFollowTheTimeButNoEffectPrecedesItsCause) {
@@ -91,7 +91,7 @@ TEST_F(PairEventsTest, RowsFollowTheTimeButNoEffectPrecedesItsCause) {
   Report('A', "A", "CLAIM_REFUSED", 1, "at { seconds: 9 }");
   Report('B', "A", "CLAIM_GRANTED", 2, "at { seconds: 5 }");
   EXPECT_THAT(Rows(), ElementsAre("A 1: (primary) sends x to B", "B 2: receives x from A",
-                                  "B 2: the witness agrees", "A 1: (primary) the witness refuses"));
+                                  "B 2: the witness consents", "A 1: (primary) the witness refuses"));
 }
 
 TEST_F(PairEventsTest, AConfirmationFollowsItsReceiptEvenIfTheWallClocksDiffer) {
@@ -101,11 +101,14 @@ TEST_F(PairEventsTest, AConfirmationFollowsItsReceiptEvenIfTheWallClocksDiffer) 
   EXPECT_EQ(Rows().back(), "A 2: (primary) learns that B has confirmed x = 1");
 }
 
-TEST_F(PairEventsTest, TheAxisExplainsOnlyAHybridClock) {
-  Report('A', "A", "PAIR", 1);
-  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("Time, with Lamport counters"));
-  Report('A', "A", "WRITE", 1'800'000'000'000'000, "keys: 'x'");
-  EXPECT_THAT(diagram::RenderSvg(Stored(), {}), ::testing::HasSubstr("hybrid clock, a Lamport counter"));
+TEST_F(PairEventsTest, EveryRowShowsTheWallClockInOneFormat) {
+  Report('A', "A", "PAIR", 1, "at { seconds: 1800000001 }");
+  Report('A', "A", "REQUEST", 7, "keys: 'x' at { seconds: 1800000002 nanos: 250000000 }");
+  Report('A', "A", "WRITE", 1'800'000'003'000'001, "keys: 'x' at { seconds: 1800000003 }");
+  const std::string svg = diagram::RenderSvg(Stored(), {});
+  for (const char* text : {"Wall-clock time (UTC)", ">08:00:01.000<", ">08:00:02.250<", ">08:00:03.000<"})
+    EXPECT_THAT(svg, ::testing::HasSubstr(text));
+  EXPECT_THAT(svg, ::testing::Not(::testing::HasSubstr("class=\"counter\"")));
 }
 
 TEST_F(PairEventsTest, ABandMarksAPrimaryWhoseEventsPrecedeTheWindow) {

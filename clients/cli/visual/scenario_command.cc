@@ -44,7 +44,7 @@ constexpr Scenario kScenarios[] = {
     {"A", "A. Delayed replication", RunDelayScenario},
     {"B", "B. Concurrent writes", RunConcurrentWritesScenario},
     {"C", "C. An outage", RunOutageScenario},
-    {"failover", "A fail-over and a retry", RunFailoverScenario, /*needs_pair=*/true},
+    {"failover", "A failover and a retry", RunFailoverScenario, /*needs_pair=*/true},
 };
 
 std::vector<TraceOutput> OutputsOf(const std::string& directory, const std::string& name) {
@@ -95,12 +95,12 @@ class ScenarioExecutor {
     if (status.ok()) return cleaned;
     if (cleaned.ok() && absl::IsCancelled(status)) {
       return MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
-                       "the scenario was interrupted; its faults have ended and its keys are deleted");
+                       "the scenario was interrupted; its faults were cleared and its keys were deleted");
     }
     if (cleaned.ok()) return status;
     *context_->io().err
         << "lamppost: cannot clean up: " << Printable(cleaned.message())
-        << "; remaining faults end within a minute; delete remaining keys that begin with scenario/\n";
+        << "; remaining faults expire within a minute; delete remaining keys that begin with scenario/\n";
     return status;
   }
 
@@ -116,7 +116,7 @@ class ScenarioExecutor {
           absl::StrCat("the trace violates Lamport's clock condition: ", summary->violations.front()));
     }
     runner_->PrintResult(absl::StrCat(
-        "drawn, ", summary->arrows,
+        "drew ", summary->arrows,
         " messages, each from a smaller to a larger counter: ", absl::StrJoin(summary->paths, ", ")));
     return absl::OkStatus();
   }
@@ -218,7 +218,7 @@ absl::StatusOr<std::unique_ptr<ScenarioRunner>> ScenarioRunner::Open(Context* co
     return FailedPrecondition(
         reasons::kTooFewMembers,
         absl::StrCat("this scenario needs three members, but there are only ", directory.entries().size(),
-                     "; at a pair with a witness, run 'lamppost scenario failover'"));
+                     "; for a pair with a witness, run 'lamppost scenario failover'"));
   }
   std::unique_ptr<ScenarioRunner> runner = OfFirst(kScenarioNodes, context, directory);
   if (absl::Status status = runner->CheckUnused(); !status.ok()) return status;
@@ -269,7 +269,7 @@ absl::Status ScenarioRunner::CheckFaults() {
     return FailedPrecondition(
         reasons::kFaultsPresent,
         absl::StrCat("node ", node.node_id,
-                     " already has active faults; end them with 'lamppost fault clear'"));
+                     " already has active faults; clear them with 'lamppost fault clear'"));
   }
   return absl::OkStatus();
 }
@@ -299,7 +299,7 @@ void ScenarioRunner::PrintTitle(const std::string& text) {
 }
 
 void ScenarioRunner::PrintExpectation(const std::string& text) {
-  PrintLine(absl::StrCat("  expects: ", text));
+  PrintLine(absl::StrCat("  expected: ", text));
 }
 
 void ScenarioRunner::PrintAction(const std::string& text) {
@@ -327,13 +327,13 @@ absl::Status ScenarioRunner::SetFault(ScenarioNode& from, kv::v1::LinkFault faul
 // Combines equal changes of several links of a node in one note.
 void ScenarioRunner::NoteFault(const ScenarioNode& node, uint64_t counter, const std::string& to,
                                const std::string& change) {
-  if (to.empty()) return notes_.push_back(diagram::MakeNote(node.node_id, counter, change));
   const std::string start = absl::StrCat("link ", change, " to ");
-  if (!notes_.empty() && notes_.back().node == node.node_id &&
+  if (!to.empty() && !notes_.empty() && notes_.back().node == node.node_id &&
       absl::StartsWith(notes_.back().detail, start)) {
     return absl::StrAppend(&notes_.back().detail, " and ", to);
   }
-  notes_.push_back(diagram::MakeNote(node.node_id, counter, start + to));
+  notes_.push_back(diagram::MakeNote(node.node_id, counter, to.empty() ? change : start + to));
+  notes_.back().unix_us = absl::ToUnixMicros(absl::Now());
 }
 
 absl::Status ScenarioRunner::RenewFaults() {
@@ -437,7 +437,7 @@ absl::StatusOr<std::string> ScenarioRunner::ReadAfter(ScenarioNode& node, const 
     return true;
   };
   const absl::Status status =
-      Await(absl::StrCat("a successful read of ", key, " at ", node.node_id), is_read);
+      Await(absl::StrCat("a successful read of ", key, " on ", node.node_id), is_read);
   if (!status.ok()) return status;
   return text;
 }
@@ -453,7 +453,7 @@ absl::Status ScenarioRunner::Await(const std::string& what,
     last_error = result.status();
     if (time().NowMs() >= until_ms) {
       return UnexpectedResult(
-          absl::StrCat("not reached within ", timeout_ms / 1000, " s: ", what,
+          absl::StrCat("timed out after ", timeout_ms / 1000, " s while waiting for: ", what,
                        last_error.ok() ? "" : absl::StrCat("; last error: ", last_error.message())));
     }
     time().SleepMs(kPollMs);
@@ -474,8 +474,8 @@ absl::Status ScenarioRunner::AwaitConverged() {
     hash = hashes[0];
     return std::all_of(hashes.begin(), hashes.end(), [&](const std::string& each) { return each == hash; });
   };
-  const absl::Status status = Await("all nodes have equal data", converged);
-  if (status.ok()) PrintResult(absl::StrCat("all nodes have equal data: content hash ", hash));
+  const absl::Status status = Await("all nodes have converged", converged);
+  if (status.ok()) PrintResult(absl::StrCat("all nodes have converged: content hash ", hash));
   return status;
 }
 
@@ -523,7 +523,7 @@ absl::Status CheckCurrentValue(ScenarioRunner* runner, ScenarioNode& node, const
                                const std::string& wanted) {
   const absl::StatusOr<std::string> got = runner->Read(node, key);
   if (!got.ok()) return got.status();
-  const std::string what = absl::StrCat(key, " at ", node.node_id);
+  const std::string what = absl::StrCat(key, " on ", node.node_id);
   if (absl::Status status = CheckEqual(what, *got, wanted); !status.ok()) return status;
   runner->PrintResult(absl::StrCat(what, " = ", wanted.empty() ? "(absent)" : wanted));
   return absl::OkStatus();
@@ -538,7 +538,7 @@ absl::Status AwaitValue(ScenarioRunner* runner, ScenarioNode& node, const std::s
     return *got == wanted;
   };
   const std::string what =
-      absl::StrCat(key, " at ", node.node_id, " = ", wanted.empty() ? "(absent)" : wanted);
+      absl::StrCat(key, " on ", node.node_id, " = ", wanted.empty() ? "(absent)" : wanted);
   const absl::Status status = runner->Await(what, has);
   if (status.ok()) runner->PrintResult(what);
   return status;
@@ -549,7 +549,7 @@ absl::StatusOr<kv::v1::PutResponse> Put(ScenarioRunner* runner, ScenarioNode& no
                                         const std::string& value, uint32_t replicas = 1) {
   absl::StatusOr<kv::v1::PutResponse> put = runner->Put(node, key, value, replicas);
   if (!put.ok()) return put;
-  runner->PrintAction(absl::StrCat("put ", key, " = ", value, " at ", node.node_id, ": ",
+  runner->PrintAction(absl::StrCat("put ", key, " = ", value, " on ", node.node_id, ": ",
                                    ToString(FromProto(put->version()))));
   return put;
 }
@@ -559,7 +559,7 @@ absl::Status CutAll(ScenarioRunner* runner) {
   for (ScenarioNode& from : runner->nodes()) {
     for (ScenarioNode& to : runner->nodes()) {
       if (&from == &to) continue;
-      const std::string what = absl::StrCat("cut from ", from.node_id, " to ", to.node_id);
+      const std::string what = absl::StrCat("cut the link from ", from.node_id, " to ", to.node_id);
       if (absl::Status status = runner->SetFault(from, CutTo(to), what); !status.ok()) return status;
     }
   }
@@ -622,9 +622,9 @@ absl::Status WriteDuringOutage(ScenarioRunner* runner, const std::string& delete
     if (!put.ok()) return put.status();
   }
   runner->PrintAction(
-      absl::StrCat("put ", kItems, " keys at ", runner->a().node_id, " and ", runner->b().node_id));
+      absl::StrCat("put ", kItems, " keys on ", runner->a().node_id, " and ", runner->b().node_id));
   if (absl::Status status = runner->Delete(runner->b(), deleted); !status.ok()) return status;
-  runner->PrintAction(absl::StrCat("del ", deleted, " at ", runner->b().node_id));
+  runner->PrintAction(absl::StrCat("del ", deleted, " on ", runner->b().node_id));
   return absl::OkStatus();
 }
 
@@ -637,7 +637,7 @@ absl::Status AwaitCaughtUp(ScenarioRunner* runner, ScenarioNode& node) {
       if (!got.ok()) return got.status();
       return *got == ItemValue(i);
     };
-    absl::Status status = runner->Await(absl::StrCat(ItemKey(i), " at ", node.node_id), has);
+    absl::Status status = runner->Await(absl::StrCat(ItemKey(i), " on ", node.node_id), has);
     if (!status.ok()) return status;
   }
   runner->PrintResult(absl::StrCat(node.node_id, " has all ", kItems, " keys, ",
@@ -654,7 +654,7 @@ absl::Status RunDelayScenario(ScenarioRunner* runner) {
   runner->PrintTitle(
       absl::StrCat("A. Replication from ", a.node_id, " to ", c.node_id, " is delayed by ", kDelayMs, " ms"));
   runner->PrintExpectation(absl::StrCat(
-      "a read at ", c.node_id, " returns the old value at first, and the new value no earlier than ",
+      "a read on ", c.node_id, " returns the old value at first, and the new value no earlier than ",
       kDelayMs, " ms after the write; a read with the session of the write waits for the new value; ",
       runner->b().node_id, " has the new value immediately"));
   if (const auto old = Put(runner, a, key, "old", 3); !old.ok()) return old.status();
@@ -675,14 +675,14 @@ absl::Status RunDelayScenario(ScenarioRunner* runner) {
   const int64_t waited_ms = runner->time().NowMs() - start_ms;
   if (!read.ok()) return read.status();
   status =
-      CheckEqual(absl::StrCat(key, " at ", c.node_id, ", read with the session of the write,"), *read, "new");
+      CheckEqual(absl::StrCat(key, " on ", c.node_id, ", read with the session of the write,"), *read, "new");
   if (!status.ok()) return status;
   if (waited_ms < kDelayMs) {
     return ScenarioRunner::UnexpectedResult(absl::StrCat(c.node_id, " had the write after ", waited_ms,
                                                          " ms, although its message is delayed by ", kDelayMs,
                                                          " ms"));
   }
-  runner->PrintResult(absl::StrCat("a read at ", c.node_id,
+  runner->PrintResult(absl::StrCat("a read on ", c.node_id,
                                    " with the session of the write returned the new value ", waited_ms,
                                    " ms after the write"));
   status = CheckCurrentValue(runner, c, key, "new");
@@ -698,7 +698,7 @@ absl::Status RunConcurrentWritesScenario(ScenarioRunner* runner) {
       absl::StrCat("B. ", a.node_id, " and ", b.node_id, " write the same key while disconnected"));
   runner->PrintExpectation(
       "both nodes accept their write; once they are reconnected, all nodes have the write with the higher "
-      "timestamp, and the ledger of every node contains the other one");
+      "timestamp, and the ledger of every node contains the losing write");
   absl::Status status = CutAll(runner);
   if (!status.ok()) return status;
   const auto red = Put(runner, a, key, "red");
@@ -716,7 +716,7 @@ absl::Status RunConcurrentWritesScenario(ScenarioRunner* runner) {
   runner->PrintExpectation(absl::StrCat(winner.value, " wins, because its timestamp ",
                                         ToString(FromProto(winner.put.version())), " is higher than ",
                                         ToString(FromProto(loser.put.version()))));
-  runner->PrintAction("the cuts end");
+  runner->PrintAction("heal the partition");
   status = runner->ClearFaults();
   if (status.ok()) status = AwaitConflictOutcome(runner, key, winner, loser);
   return status.ok() ? runner->AwaitConverged() : status;

@@ -2,6 +2,7 @@
 #include "clients/cli/visual/trace_command.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <numeric>
 #include <optional>
 #include <string>
@@ -186,7 +187,7 @@ absl::StatusOr<TraceSummary> TraceWriter::Write(const std::vector<diagram::Event
     if (target.file == nullptr) {
       if (*out << text << std::flush) continue;
       return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
-                       "standard output has not taken the whole trace");
+                       "cannot write the whole trace to standard output");
     }
     if (absl::Status status = target.file->Append(text); !status.ok()) return status;
     if (absl::Status status = target.file->Commit(); !status.ok()) return status;
@@ -311,6 +312,14 @@ Event EventOf(const std::string& node_id, const TraceEvent& traced,
   // A fault is reported later than its message, or by the other node, so its role would mislead.
   if (!IsMessageFault(traced)) AddPairFacts(traced, former_primary, &event);
   return event;
+}
+
+// Returns what to add to a node's times to get the times of this host. The estimate `behind_us` includes the
+// latency of the trace. Applying a small estimate would add more error than it removes, and a message could
+// seem to arrive before it was sent.
+int64_t ClockCorrectionUs(std::optional<int64_t> behind_us) {
+  constexpr int64_t kNoiseUsMax = 50'000;
+  return behind_us && std::abs(*behind_us) > kNoiseUsMax ? *behind_us : 0;
 }
 
 // Returns an event about the node itself instead of a message.
@@ -523,7 +532,7 @@ void TraceRecorder::MoveToFaultCall(Event* note) const {
     return event.counter() <= note->counter && HasChangedFaults(event);
   });
   if (call == events.rend()) return;
-  const int64_t unix_us = MicrosOf(call->at()) + node->behind_us.value_or(0);
+  const int64_t unix_us = MicrosOf(call->at()) + ClockCorrectionUs(node->behind_us);
   if (note->unix_us - unix_us > kLatenessUsMax) return;
   note->counter = call->counter();
   note->unix_us = unix_us;
@@ -603,7 +612,7 @@ void TraceRecorder::AddEvents(const Node& node, const Process& process, const Pr
     if (quiet == diagram::Quiet::kHidden && IsQuiet(process.events[i])) continue;
     Event event = EventOf(node.node_id, process.events[i], primary);
     if (process.events[i].kind() == kv::v1::TRACE_EVENT_KIND_PAIR) primary = process.events[i].primary();
-    event.unix_us += node.behind_us.value_or(0);
+    event.unix_us += ClockCorrectionUs(node.behind_us);
     for (const kv::v1::VectorEntry& entry : process.events[i].vector()) {
       event.vector[names.at({entry.node_id(), entry.boot_id()})] = entry.events();
     }
@@ -625,8 +634,8 @@ void TraceRecorder::AddStart(const Node& node, const Process& process, std::vect
     return;
   }
   events->push_back(NodeEvent(Event::Kind::kStart, node.node_id,
-                              process.started_unix_us + node.behind_us.value_or(0),
-                              is_first ? "started" : "started again"));
+                              process.started_unix_us + ClockCorrectionUs(node.behind_us),
+                              is_first ? "started" : "restarted"));
 }
 
 std::vector<Event> TraceRecorder::Events(diagram::Quiet quiet) const {

@@ -6,7 +6,7 @@ may have run in a known store             only servers with that store
 may have run anywhere: the caller's id    the store that knows the id, or else that of the first server. Until then, it
                                           waits for all servers.
 
-The last case has one exception. If all servers that answer use one store in etcd, the others are assumed to use it,
+The last case has one exception. If all servers that respond use one store in etcd, the others are assumed to use it,
 too. Otherwise one dead server would stop all such calls.
 """
 
@@ -61,7 +61,7 @@ class _Call:
         self._request = request
         self._may_have_run = bool(request.request_id)
         self._sent_to = None  # The server of the latest attempt that may have run.
-        self._until = 0.0  # The end of the present attempt, by time.monotonic.
+        self._until = 0.0  # The end of the current attempt, by time.monotonic.
 
     def send(self, server: Server, link: Link, timeout_s: float) -> rpc.CallResponse:
         self._until = time.monotonic() + timeout_s
@@ -86,7 +86,7 @@ class _Call:
         if self._may_have_run and store_id != (self.store_id or self._locate(store_id)):
             if server is self._sent_to:
                 raise StoreReplaced(server.address.text)
-            raise OtherStore(f"the call may have run in another request store than that of {server.address.text}")
+            raise OtherStore(f"the call may have run in a request store that {server.address.text} does not use")
         return store_id
 
     def _locate(self, store_id: str) -> str:
@@ -127,7 +127,7 @@ class _Call:
     def _store_of(self, server: Server, link: Link) -> str:
         store_id = link.store_id or self._ask(server, link, "ListFunctions", rpc.ListFunctionsRequest()).request_store_id
         if not store_id:
-            raise OtherStore(f"{server.address.text} has not named its request store")
+            raise OtherStore(f"{server.address.text} did not identify its request store")
         link.store_id = store_id
         return store_id
 

@@ -1,4 +1,4 @@
-"""The client of lamppost-kv and lamppost-rpc."""
+"""The client for lamppost-kv and lamppost-rpc."""
 
 import enum
 import itertools
@@ -39,10 +39,14 @@ class Version(NamedTuple):
 
 
 class Collection(NamedTuple):
-    """Stands for a list, a sorted set or a stream, which only the Redis port reads and writes. In conflicts it stands for
-    any collection, and in scans and watches for a map or set of more than 1 MiB; Client.get reads those.
+    """A placeholder for a collection whose elements are not returned.
 
-    type: "map", "set", "list", "sorted set" or "stream". size: the number of elements.
+    Lists, sorted sets and streams are always returned this way, because only the Redis port reads and writes them. So
+    is any collection in a conflict, and a map or set of more than 1 MiB in a scan or watch; use Client.get to read such
+    a map or set.
+
+    type: "map", "set", "list", "sorted set" or "stream".
+    size: the number of elements.
     """
 
     type: str
@@ -53,7 +57,7 @@ ReadValue = Union[Value, Collection]
 
 
 class Entry(NamedTuple):
-    """A key as a node has it. value: None if the key was deleted or has expired."""
+    """A key with its value and version on one node. The value is None if the key was deleted or has expired."""
 
     key: str
     value: Optional[ReadValue]
@@ -61,11 +65,11 @@ class Entry(NamedTuple):
 
 
 class Changes(List[Entry]):
-    """The entries of one message of a watch.
+    """The entries of one watch message.
 
-    consistent: a copy that has applied all entries so far is a state that the watched keys have had at one moment. Until
-    then, the copy can have a part of a batch. The first such list also ends the listing of the existing keys. A list can
-    be empty if it only brings this mark. Only a pair sets the mark.
+    consistent: if true, a copy that has applied all entries so far is a state that the watched keys had at one moment.
+    Between such marks, the copy can contain part of a batch. The first consistent list also ends the initial listing of
+    existing keys. A list can be empty if it only carries this mark. Only a pair sets the mark.
     """
 
     def __init__(self, entries: Iterable[Entry], consistent: bool) -> None:
@@ -74,10 +78,10 @@ class Changes(List[Entry]):
 
 
 class Conflict(NamedTuple):
-    """Two concurrent writes of a key. The key may have changed since.
+    """Two concurrent writes to a key. The key may have changed since.
 
-    field: if it is not None, both writes concern this element of a collection, and both entries have values of that
-    element. It is a field, a member, the id of a stream's entry, or in a list a number such as "#0".
+    field: if not None, both writes changed this element of a collection, and both entries contain values of that
+    element. The element is a field, a member, the id of a stream entry, or, in a list, a number such as "#0".
     """
 
     key: str
@@ -102,18 +106,21 @@ class SetUpdate(NamedTuple):
 
 
 class Changed(NamedTuple):
-    """How many fields or members a write has added and removed at the answering node. In a cluster, both are 0 if
-    another node has applied an earlier attempt."""
+    """The number of fields or members that a write added and removed on the responding node. In a cluster, both numbers
+    are 0 if another node applied an earlier attempt.
+    """
 
     added: int
     removed: int
 
 
 class If(enum.Enum):
-    """A condition of a write. Equals is one, too, and so is a Version: the key must have a value with that version.
+    """A condition for a write. Equals is also a condition, and so is a Version, which requires the key to have a value
+    with that version.
 
-    In a cluster, a condition is no lock. Each node checks only its own data, so the same write can succeed at two nodes.
-    If their values differ, Client.conflicts then shows the loser. At a pair, the primary checks all conditions.
+    In a cluster, a condition is not a lock. Each node checks only its own data, so the same write can succeed on two
+    nodes. If the two values differ, Client.conflicts then shows the loser. In a pair, the primary checks all
+    conditions.
     """
 
     ABSENT = enum.auto()
@@ -121,8 +128,9 @@ class If(enum.Enum):
 
 
 class Equals(NamedTuple):
-    """The condition that a key has this value, whatever its version. A counter equals its decimal text. The outcome
-    reveals the value, so the write also needs the role read."""
+    """The condition that a key has this value, regardless of its version. A counter is compared as decimal text. The
+    outcome reveals the value, so the write also requires the read role.
+    """
 
     value: FieldValue
 
@@ -131,20 +139,23 @@ Condition = Union[If, Equals, Version, None]
 
 
 class Client:
-    """Stores values in a cluster, and calls functions. Thread-safe, and usable in both processes after a fork.
+    """Stores values in a cluster or pair, and calls functions. Thread-safe, and usable in both processes after a fork.
 
-    nodes: lamppost-kv, as a list or as "10.0.0.1:8000,10.0.0.2:8000". servers: lamppost-rpc, in the same way. One of the
-    two is enough. An operation goes to the first address that works, and is repeated at the next one when it fails, for
-    timeout_s at most. A function call that may have run moves only between servers with the same request store.
+    nodes: the addresses of lamppost-kv nodes, as a list or as a string such as "10.0.0.1:8000,10.0.0.2:8000".
+    servers: the addresses of lamppost-rpc servers, in the same form. You need only one of nodes and servers.
+    session: provides read-your-writes on every node. The `session` argument of an operation overrides it.
+    timeout_s: limits each operation, including its retries.
     credentials: for TLS; see docs/reference/clients.md.
 
-    session: lets operations read their own writes at every node. The `session` of a single operation replaces it.
+    An operation goes to the first address that works, and is retried at the next address if it fails. A function call
+    that may have run is retried only on servers with the same request store.
 
     Operations raise one of the exceptions in lamppost.errors. After OutcomeUnknown, repeat the operation with
-    request_id=error.request_id. This performs it if the server does not know it yet.
+    request_id=error.request_id. If the server does not know that id yet, it performs the operation.
 
-    A write with a `condition` raises ConditionFailed if the condition does not hold at the answering node. In a cluster,
-    a condition is no lock; see lamppost.If. There, such a write treats its request_id as Client.increment does.
+    A write with a `condition` raises ConditionFailed if the condition does not hold on the responding node. In a
+    cluster, a condition is not a lock (see lamppost.If), and a conditional write treats its request_id as
+    Client.increment does.
     """
 
     def __init__(
@@ -172,11 +183,14 @@ class Client:
         condition: Condition = None,
         session: Optional[Session] = None,
     ) -> Version:
-        """Sets a key. ttl_s: the key expires after this time. replicas: how many nodes must store the write before the
-        call returns. condition: see lamppost.If.
+        """Sets a key, and returns its new version.
 
         A dict or a set must not be empty, and replaces the whole key. To keep concurrent changes, use update_map or
         update_set.
+
+        ttl_s: expires the key after this many seconds.
+        replicas: the number of nodes that must store the write before the call returns.
+        condition: see lamppost.If.
         """
         request = kv.PutRequest(replicas=replicas, **_put_fields(key, value, ttl_s, condition))
         return _version(self._write("Put", request, session, request_id).version)
@@ -208,12 +222,12 @@ class Client:
         session: Optional[Session] = None,
         field: Optional[str] = None,
     ) -> int:
-        """Adds to a counter, or to this field of a map, and returns the new value at the answering node.
+        """Adds to a counter, or to `field` of a map, and returns the new value on the responding node.
 
-        ttl_s: sets the expiry if the counter has none, as a rate limit needs it; with renew, at every call.
-        request_id: in a cluster, an increment counts once only if every call with its id reaches the same node. The id of
-        an exception names that node. With an id of your own, the call goes only to the address `node`, by default the
-        first one. At a pair, the call moves to the other node if necessary.
+        ttl_s: sets the expiry only if the counter has none, which suits a rate limiter. With renew, every call sets it.
+        request_id: in a cluster, an increment is counted once only if every call with its id reaches the same node. The
+        id in an exception identifies that node. With an id of your own, the call goes only to the address `node`, by
+        default the first address. In a pair, the call moves to the other node if necessary.
         condition: as for put.
         """
         fields = _amendment_fields(key, ttl_s, renew, condition)
@@ -235,11 +249,11 @@ class Client:
         condition: Condition = None,
         session: Optional[Session] = None,
     ) -> Changed:
-        """Sets, removes and increments fields of a map, all at once. Concurrent changes of other fields stay.
+        """Atomically sets, removes and increments fields of a map. Concurrent changes to other fields are kept.
 
         Creates the map if the key has no value; removing the last field removes the key. Fails with the reason
-        WRONG_TYPE if the value is no map. ttl_s and renew are as for Client.increment, and concern the whole key. With
-        increments, request_id and node are as there, too.
+        WRONG_TYPE if the value is not a map. ttl_s and renew work as in Client.increment, and apply to the whole key.
+        If the update has increments, request_id and node also work as in Client.increment.
         """
         fields = _amendment_fields(key, ttl_s, renew, condition)
         request = kv.UpdateMapRequest(replicas=replicas, **_map_fields(MapUpdate(put, remove, increment)), **fields)
@@ -276,11 +290,12 @@ class Client:
         condition: Condition = None,
         session: Optional[Session] = None,
     ) -> Optional[Version]:
-        """Lets a key expire after ttl_s, and keeps its value. Returns the key's new version, or None if nothing has
-        changed, because the key has no value or if_no_expiry applies.
+        """Makes a key expire after ttl_s seconds, and keeps its value. A ttl_s of 0 deletes the key.
 
-        A ttl_s of 0 deletes the key. The change loses to a concurrent put or delete. if_no_expiry: keeps an existing
-        expiry. The node checks this like a condition.
+        Returns the key's new version, or None if nothing changed because the key has no value or if_no_expiry applies.
+        A concurrent put or delete wins over this change.
+
+        if_no_expiry: keeps an existing expiry. The node checks this option like a condition.
         """
         fields = _expire_fields(key, ttl_s, condition)
         request = kv.ExpireRequest(replicas=replicas, if_no_expiry=if_no_expiry, **fields)
@@ -314,15 +329,15 @@ class Client:
         session: Optional[Session] = None,
         guard: Optional[Lock] = None,
     ) -> Optional[Version]:
-        """Sets several keys, deletes those whose value is None, and adds the increments, all at once or not at all.
-        A MapUpdate or SetUpdate in place of a value changes only fields or members. Returns None if nothing has changed.
+        """Atomically sets several keys, deletes the keys whose value is None, and applies the increments. A MapUpdate
+        or SetUpdate in place of a value changes only fields or members. Returns None if nothing changed.
 
-        ttls_s: the time to live by key, as for put, increment and update_map. For any other key, the batch changes only
-        the expiry, as expire does; math.inf removes it. With increments, request_id, node and renew are as for
-        increment. conditions: by key, also for keys that the batch does not change. If one fails, nothing is written, and
-        the `key` of ConditionFailed names it. See lamppost.If.
-
-        guard: writes only if the store still has this acquisition of a lock. Otherwise raises LockLost.
+        ttls_s: the time to live of each key, as in put, increment and update_map. If the batch does not otherwise write
+        a key, it changes only that key's expiry, as expire does; math.inf removes the expiry.
+        request_id, node, renew: if the batch has increments, these work as in increment.
+        conditions: the condition for each key, which may be a key that the batch does not change. If a condition fails,
+        nothing is written, and the `key` of ConditionFailed names the key. See lamppost.If.
+        guard: writes only if the store still has this acquisition of the lock, and otherwise raises LockLost.
         """
         ttls_s, conditions = dict(ttls_s or {}), dict(conditions or {})
         request = kv.WriteRequest(replicas=replicas)
@@ -364,28 +379,31 @@ class Client:
         allow_inexact: bool = False,
         holder: Optional[str] = None,
     ) -> Lock:
-        """Acquires the lock in the key `name`, which `lamppost lock` can take, too. Use the result in a with statement;
-        see lamppost.Lock. The lock is neither fair nor reentrant, and needs the roles read and write.
+        """Acquires the lock stored in the key `name`, which `lamppost lock` can also take. Use the result in a with
+        statement; see lamppost.Lock. The lock is neither fair nor reentrant, and requires the read and write roles.
 
-        ttl_s: how long waiters wait for a holder that has stopped renewing; at least 1. The default outlasts a fail-over.
-        wait_s: raises LockNotAcquired after this time; None waits for ever. The call gives up only once it has seen the
-        key change, or has tried to take the lock over. So even with 0, it can last for a fifth of a live holder's TTL, or
-        for the whole TTL of a dead one.
-        allow_inexact: also accepts two nodes without a witness, and an allkeys eviction policy. Both can give two holders.
-        holder: a text for observers, such as this program's address; see lamppost.lock_holder. By default, it names the
-        host and the process.
+        ttl_s: how long waiters wait for a holder that has stopped renewing; at least 1. The default is longer than a
+        failover takes.
+        wait_s: raises LockNotAcquired after this time; None waits forever. The call stops waiting only after it has
+        seen the key change, or has tried to take the lock over. So even with 0, the call can take a fifth of the TTL if
+        the holder is alive, or the whole TTL if the holder is dead.
+        allow_inexact: also accepts two nodes without a witness, and an allkeys eviction policy. In both cases, the lock
+        can have two holders.
+        holder: a description for observers, such as this program's address; see lamppost.lock_holder. The default names
+        the host and the process.
 
-        Raises NotDone with the reason LOCK_NOT_EXACT if the store cannot keep a lock, which includes every cluster, and
-        with NOT_A_LOCK if the key has another value or an expiry. The first call of the store fails after timeout_s, as
-        any call does. Later outages end the wait only after wait_s.
+        Raises NotDone with the reason LOCK_NOT_EXACT if the store cannot guarantee mutual exclusion, as with any
+        cluster, and with NOT_A_LOCK if the key has another kind of value or an expiry. The first call to the store
+        fails after timeout_s, like any other call. Later outages end the wait only after wait_s.
         """
         return acquire(self._store, name, ttl_s, math.inf if wait_s is None else wait_s, allow_inexact, holder)
 
     def get(self, key: str, *, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[ReadValue]:
-        """Returns the value that the answering node has; None if there is none. ttl_s: also renews the expiry in the
-        same step, as expire does. This never brings a deleted key back.
+        """Returns the key's value on the responding node, or None if the key has no value.
 
-        A map or set of more than 1 MiB takes several calls, so the result may mix several moments.
+        A map or set of more than 1 MiB takes several calls to read, so the result may mix data from different moments.
+
+        ttl_s: also resets the expiry in the same step, as expire does. This never brings a deleted key back.
         """
         if ttl_s is not None:
             request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
@@ -396,15 +414,16 @@ class Client:
         return None if entry is None else entry.value
 
     def get_fields(self, key: str, names: Iterable[str], *, session: Optional[Session] = None) -> Optional[ReadValue]:
-        """Like get, but returns only the named fields of a map or members of a set, as far as they exist. Fails with
-        the reason WRONG_TYPE for other values."""
+        """Like get, but returns only those of the named map fields or set members that exist. Fails with the reason
+        WRONG_TYPE for other kinds of value.
+        """
         request = kv.GetRequest(key=key, fields=_names(names))
         if not request.fields:
             raise ValueError("get_fields needs at least one name; to read all fields, use get")
         return _value(self._call("Get", request, session))
 
     def entry(self, key: str, *, session: Optional[Session] = None) -> Optional[Entry]:
-        """Like get, but also returns the version, which can be the condition of a write."""
+        """Like get, but also returns the version, which you can use as the condition of a write."""
         pages = self._pages("Get", kv.GetRequest(key=key), session)
         response = next(pages)
         for page in pages:
@@ -423,8 +442,9 @@ class Client:
         return max(0.0, response.expires_at.ToMilliseconds() / 1000 - time.time())
 
     def scan(self, prefix: str = "", *, session: Optional[Session] = None) -> Iterator[Entry]:
-        """Returns all keys with this prefix, in order. A long scan may mix several moments. To keep the result current,
-        pass a session, and then pass it to watch as `since`."""
+        """Returns all keys with this prefix, in order. A long scan may mix data from different moments. To keep the
+        result up to date, pass a session, and then pass the same session to watch as `since`.
+        """
         for page in self._pages("Scan", kv.ScanRequest(prefix=prefix), session):
             for entry in page.entries:
                 yield _entry(entry.key, entry)
@@ -446,8 +466,11 @@ class Client:
         session: Optional[Session] = None,
         field: Optional[str] = None,
     ) -> int:
-        """Resolves the open conflicts of a key, or of all keys with a prefix, and returns their number. keep: "winner"
-        leaves the present values, and "loser" writes the losers again. field: selects one element, as in Conflict."""
+        """Resolves the open conflicts of a key, or of all keys with a prefix, and returns how many it resolved.
+
+        keep: "winner" keeps the current values, and "loser" writes the losing values again.
+        field: selects one element, as in Conflict.
+        """
         if keep not in ("winner", "loser"):
             raise ValueError(f'keep must be "winner" or "loser", not {keep!r}')
         request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, field=field, **{f"keep_{keep}": True})
@@ -466,15 +489,19 @@ class Client:
     def watch(
         self, prefix: str = "", *, since: Optional[Session] = None, timeout_s: float = _FOREVER_S
     ) -> Iterator[Changes]:
-        """Yields lists of the changes after this call, until timeout_s has passed or the client is closed. Values that are
-        replaced quickly may be skipped. If a node fails or hangs, the watch continues at another one, or waits for one.
+        """Yields lists of the changes made after this call, until timeout_s has elapsed or the client is closed.
 
-        since: continues after the latest scan or watch with this session, or else after all of its operations. An empty
-        session starts with all existing keys. The session covers a list once the caller asks for the next one, so use one
-        session for each prefix. After an error with the reason WATCH_TOO_OLD, start a new copy with an empty session.
+        Values that are overwritten quickly may be skipped. If a node fails or hangs, the watch continues on another
+        node, or waits until a node is available.
 
-        At a pair, a copy never shows a part of a batch if it collects the entries, and applies them when a list is
-        `consistent`; see lamppost.Changes. With `since`, such a list comes as soon as the watch has caught up.
+        since: resumes after the latest scan or watch with this session, or, if there was none, after all of the
+        session's operations. An empty session starts with all existing keys. The session covers a list once you ask for
+        the next list, so use a separate session for each prefix. After an error with the reason WATCH_TOO_OLD, start a
+        new copy with an empty session.
+
+        With a pair, your copy of the keys never shows part of a batch if you collect the entries and apply them only
+        when a list is `consistent`; see lamppost.Changes. With `since`, such a list arrives as soon as the watch has
+        caught up.
         """
         request = kv.WatchRequest(prefix=prefix)
         if since is not None:
@@ -493,8 +520,11 @@ class Client:
         return changes(next(messages))  # The watch starts now, and not with the first iteration.
 
     def call(self, method: str, params: Optional[Mapping[str, Any]] = None, *, request_id: str = "") -> Any:
-        """Runs a function with JSON params, at most once for a request id, and returns its result. If it may run longer
-        than timeout_s, create the Client with a larger one. Raises ValueError for an integer beyond 2**53."""
+        """Runs a function with JSON params, at most once per request id, and returns its result.
+
+        If the function may run longer than timeout_s, create the Client with a larger timeout_s. Raises ValueError for
+        an integer beyond 2**53.
+        """
         _check_integers(dict(params or {}))
         request = rpc.CallRequest(method=method, request_id=request_id)
         json_format.ParseDict(dict(params or {}), request.params)
@@ -537,7 +567,7 @@ class Client:
         return response
 
     def close(self) -> None:
-        """Also happens at the end of a with statement. Release the client's locks first, or they get lost."""
+        """Closes the connections, as leaving a with block does. Release the client's locks first, or they are lost."""
         self._store.close()
         self._functions.close()
 

@@ -55,7 +55,7 @@ class Kind(enum.Enum):
 
     ONCE is a write that must not run twice, because it has an increment or a condition.
 
-    At a pair, the node that runs a retry knows its id. So every write goes to the next server at once. Its retries are
+    In a pair, the node that runs a retry knows its id. So every write goes to the next server at once. Its retries are
     marked, so that a pair without a witness runs no ONCE that may have run at its other node.
     """
 
@@ -253,7 +253,7 @@ class _Operation:
                 if link.identified_at < recently or link.is_pair is None:
                     link.identify(timeout_s)
             elif self._kind == Kind.WRITE and self._may_be_done_at and link.is_pair is None:
-                link.identify(timeout_s)  # Only at a pair does a refusal also decide the earlier attempts.
+                link.identify(timeout_s)  # Only in a pair does a refusal also decide the earlier attempts.
             elif self._kind in (Kind.WATCH, Kind.REWATCH, Kind.FUNCTION):
                 if link.answered_at < recently:
                     link.check(timeout_s)
@@ -352,6 +352,6 @@ class _Operation:
         tries = "1 attempt" if attempts == 1 else f"{attempts} attempts"
         message = f"{failure} ({tries} in {time.monotonic() - self._started_at:.1f} s)"
         if not self._remaining_s():
-            message += "; to wait longer, raise timeout_s"
+            message += "; to wait longer, increase timeout_s"
         request_id = self._request.request_id if self._has_effect else ""
         return outcome(message, failure.reason, request_id, failure.code, server.address.text, failure.key)

@@ -62,7 +62,7 @@ class Failure(Exception):
     def from_grpc(error: grpc.RpcError) -> "Failure":
         failure = Failure(error.code(), error.details() or str(error.code()))
         if str(failure).endswith("status: 413"):  # gRPC has no code for this HTTP status.
-            return Failure(Code.RESOURCE_EXHAUSTED, "a proxy rejects a request of this size (HTTP 413); raise its limit")
+            return Failure(Code.RESOURCE_EXHAUSTED, "a proxy rejected a request of this size (HTTP 413); raise its limit")
         for name, value in error.trailing_metadata() or ():
             if name == "lamppost-clock-bin":
                 failure.server_clock = clock_pb2.Timestamp.FromString(value)
@@ -142,10 +142,10 @@ class Interruption(Failure):
 
 
 class Silence(Failure):
-    """The client has ended the attempt, because the server has stopped answering."""
+    """The client has ended the attempt, because the server has stopped responding."""
 
     def __init__(self, duration_s: float) -> None:
-        super().__init__(Code.DEADLINE_EXCEEDED, f"the server has not answered for {duration_s:g} s")
+        super().__init__(Code.DEADLINE_EXCEEDED, f"the server has not responded for {duration_s:g} s")
 
 
 class Witness(Failure):
@@ -162,7 +162,7 @@ class OtherNode(Failure):
     is_server_fault = is_link_fault = False
 
     def __init__(self, wanted_id: str) -> None:
-        message = f"the write may have run at node {wanted_id}, but no address of this client leads there"
+        message = f"the write may have run on node {wanted_id}, but none of this client's addresses leads to that node"
         super().__init__(Code.UNAVAILABLE, message, was_sent=False)
 
 
@@ -181,7 +181,7 @@ class StoreReplaced(Failure):
     is_server_fault = False
 
     def __init__(self, address: str) -> None:
-        super().__init__(Code.UNAVAILABLE, f"{address} has another request store than before", was_sent=False)
+        super().__init__(Code.UNAVAILABLE, f"{address} now has a different request store", was_sent=False)
         self.reason = REQUEST_STORE_MISMATCH
 
 

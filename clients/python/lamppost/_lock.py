@@ -1,4 +1,4 @@
-"""A lock at a pair. It follows the same rules as `lamppost lock`, so both can contend for one lock.
+"""A lock on a pair. It follows the same rules as `lamppost lock`, so both can contend for one lock.
 
 A lock is one key without an expiry. Its value names one acquisition, and stays the same until the release.
 
@@ -79,16 +79,17 @@ class _Record(NamedTuple):
 
 
 def lock_holder(value: Any) -> Optional[str]:
-    """Returns the text `holder` of a lock's value, as Client.get or a watch returns it; None if the lock is free.
+    """Returns the `holder` text of a lock, or None if the lock is free. `value` is the value of the lock's key, as
+    Client.get or a watch returns it.
 
-    A holder that has died stays in the value until a waiter takes over. A watch repeats the value at each renewal.
-    Raises NotDone with the reason NOT_A_LOCK for any other value.
+    A holder that has died stays in the value until a waiter takes over. A watch reports the value again at each
+    renewal. Raises NotDone with the reason NOT_A_LOCK if the value is not a lock.
     """
     if value is None:
         return None
     record = _Record.parse(value)
     if record is None:
-        raise NotDone("the value is no lock; read the key that was passed to Client.lock", "NOT_A_LOCK")
+        raise NotDone("the value is not a lock; read the key that was passed to Client.lock", "NOT_A_LOCK")
     return record.holder
 
 
@@ -123,22 +124,23 @@ class _Claim(NamedTuple):
 
 
 class Lock:
-    """An acquired lock, as Client.lock returns it. Background threads renew it until its release. Thread-safe.
+    """An acquired lock, as returned by Client.lock. Background threads renew it until it is released. Thread-safe.
 
         with client.lock("report") as lock:
             for part in parts:
                 client.write({part: compute(part)}, guard=lock)
 
-    The lock is lost if its key changes, or if no renewal has succeeded for four fifths of the TTL. It then stays lost.
-    Nothing interrupts the holder's code, so test `held` or wait for `lost`, and stop within a tenth of the TTL. A paused
-    process cannot do that. So guard the writes to the store, and pass the token to other systems. The renewals need
-    Python's global interpreter lock, so a long call of an extension that keeps it is such a pause, too.
+    The lock is lost if its key changes, or if no renewal has succeeded for four fifths of the TTL. A lost lock stays
+    lost. Nothing interrupts your code, so check `held` or wait for `lost`, and stop within a tenth of the TTL. A paused
+    process cannot do that, so guard your writes to the store, and pass the fencing token to other systems. Renewals
+    need Python's global interpreter lock (GIL), so a long call into an extension that holds the GIL acts like a pause.
 
-    After a fork, the lock stays with the parent. In the child, it counts as lost, and release does nothing. The child's
-    guarded writes succeed while the parent holds the lock.
+    After a fork, the lock stays with the parent. In the child, the lock is treated as lost, and release does nothing.
+    The child's guarded writes succeed while the parent holds the lock.
 
-    name: the key. value: the key's value, which is unique to this acquisition. token: a number that is greater than the
-    tokens of all earlier holders.
+    name: the key.
+    value: the key's value, which is unique to this acquisition.
+    token: the fencing token, a number that is greater than the tokens of all earlier holders.
     """
 
     def __init__(self, claim: _Claim, token: int, ttl_s: float, renewed_at: float) -> None:
@@ -155,7 +157,7 @@ class Lock:
 
     @property
     def held(self) -> bool:
-        """False after a loss or the release. It reads the clock, so it is also right directly after a pause."""
+        """False once the lock is lost or released. Reads the clock, so it is correct even directly after a pause."""
         if self._is_in_child():
             return False
         with GUARD.lock:
@@ -165,7 +167,7 @@ class Lock:
 
     @property
     def lost(self) -> threading.Event:
-        """Is set when the lock is lost, but not by its release."""
+        """An event that is set when the lock is lost. Releasing a held lock does not set it."""
         if not self._is_in_child():
             return self._lost
         event = threading.Event()  # Another thread may have held the mutex of self._lost during the fork.
@@ -173,10 +175,11 @@ class Lock:
         return event
 
     def release(self) -> None:
-        """Stops the renewals, and frees the lock. Raises LockLost if it was lost before. Further calls do nothing.
+        """Stops the renewals and frees the lock. Raises LockLost if the lock was already lost. Further calls do
+        nothing.
 
-        If the store does not answer, it logs a warning, and a waiter takes over after the TTL. The end of a with statement
-        calls it, but lets an exception of the block pass in place of LockLost.
+        If the store does not respond, release logs a warning, and a waiter takes over after the TTL. Leaving a with
+        block calls release; if the block has raised an exception, that exception propagates instead of LockLost.
         """
         with GUARD.lock:
             if self._is_in_child() or self._is_released:
@@ -189,7 +192,7 @@ class Lock:
             raise self._error(self._loss)
 
     def __enter__(self) -> "Lock":
-        """Raises LockLost if the lock is no longer held. Unlike a threading.Lock, this object serves only one block."""
+        """Raises LockLost if the lock is no longer held. Unlike a threading.Lock, a Lock can be entered only once."""
         with GUARD.lock:
             was_entered, self._is_entered = self._is_entered, True
         if was_entered:
@@ -282,12 +285,15 @@ def _check_exactness(status: status_pb2.StatusResponse, allow_inexact: bool) -> 
     elif allow_inexact:
         return
     elif status.peers and not status.pair.HasField("witness"):
-        problem = "without a witness, both nodes would grant it during a cut; add a witness, or pass allow_inexact=True"
+        problem = (
+            "without a witness, both nodes would grant it during a network partition; "
+            "add a witness, or pass allow_inexact=True"
+        )
     elif status.redis.maxmemory_policy.startswith("allkeys"):
         problem = f"the policy {status.redis.maxmemory_policy} can evict it; change the policy, or pass allow_inexact=True"
     else:
         return
-    raise NotDone(f"this store cannot keep a lock: {problem}", "LOCK_NOT_EXACT")
+    raise NotDone(f"this store cannot guarantee that a lock has one holder: {problem}", "LOCK_NOT_EXACT")
 
 
 class _Sighting(NamedTuple):
@@ -393,7 +399,7 @@ class _Waiter:
         return kv.WatchRequest(key=self._name, session=response.session)
 
     def _follow(self, request: kv.WatchRequest) -> None:
-        """Watches the key until the present time to wake, or until a change brings that time forward."""
+        """Watches the key until the current wake-up time, or until a change brings that time forward."""
         until = min(self._wake_at(), _now() + _WATCH_DURATION_MAX_S)
         with contextlib.closing(Watch(self._connection, request, until - _now()).messages()) as messages:
             for message in messages:
@@ -411,7 +417,7 @@ class _Waiter:
             return
         record = _Record.parse(entry.value.text)
         if record is None or entry.HasField("expires_at"):
-            problem = "has a value that is no lock" if record is None else "has an expiry, so it is no lock"
+            problem = "has a value that is not a lock" if record is None else "has an expiry, so it is not a lock"
             message = f"the key {self._name!r} {problem}; choose another name, or delete the key"
             raise NotDone(message, "NOT_A_LOCK", key=self._name)
         self._may_give_up |= self._seen is not None

@@ -12,12 +12,14 @@ _Counters = Dict[Tuple[str, int], int]  # By node id and incarnation.
 
 
 class Session:
-    """Records reads and writes, so that later operations never read older data from another node. Thread-safe.
+    """Provides read-your-writes and monotonic reads across nodes. Thread-safe.
 
-    It also records where its latest scan began, or how far its latest watch has come. The next watch starts there.
+    A session records the reads and writes that use it, so that later operations never read older data from another
+    node. It also records where its latest scan began, or how far its latest watch has progressed. The next watch starts
+    from that point.
 
-    Several clients can share a session. bytes(session) stores it, str(session) does so as text that fits into a cookie
-    or a URL, and Session(stored) continues either. Raises ValueError if `stored` is neither.
+    Several clients can share a session. To store a session, use bytes(session), or str(session) for text that is safe
+    in a cookie or a URL. Session(stored) resumes from either form, and raises ValueError for any other input.
     """
 
     def __init__(self, stored: Union[bytes, str] = b"") -> None:

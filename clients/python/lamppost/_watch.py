@@ -77,7 +77,7 @@ class Watch:
 
     def messages(self) -> Iterator[kv.WatchResponse]:
         """Yields the messages until the time is up or the connection is closed. Raises Error if the first stream does not
-        open within the connection's timeout, or if a node rejects the watch for good."""
+        open within the connection's timeout, or if a node rejects the watch permanently."""
         stream, message = self._open(Kind.WATCH, min(self._connection.timeout_s, self._remaining_s()))
         while True:
             with contextlib.closing(stream):

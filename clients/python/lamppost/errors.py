@@ -1,4 +1,4 @@
-"""The exceptions of failed operations. The class shows whether it is safe to start the operation again."""
+"""The exceptions that operations raise. The class tells you whether it is safe to start the operation again."""
 
 from typing import Optional
 
@@ -17,7 +17,7 @@ __all__ = [
 
 
 class Error(Exception):
-    """The base class."""
+    """The base class of all Lamppost exceptions."""
 
     def __init__(
         self,
@@ -37,40 +37,48 @@ class Error(Exception):
 
 
 class NotDone(Error):
-    """Nothing has changed, and nothing will. It is safe to start the operation again."""
+    """The operation has not taken effect, and never will. It is safe to start the operation again."""
 
 
 class ConditionFailed(NotDone):
-    """The condition of a write does not hold at the answering node, so nothing was written."""
+    """The condition of a write does not hold on the responding node, so nothing was written."""
 
 
 class LockNotAcquired(NotDone):
-    """Another holder has the lock, and wait_s has passed."""
+    """Someone else holds the lock, and wait_s has elapsed."""
 
 
 class LockLost(Error):
-    """The lock is no longer held, so another holder may be at work. If a guarded write raises it, that write has changed
-    nothing. It is no ConditionFailed, because reading again and retrying cannot help."""
+    """The lock is no longer held, so another holder may already be working.
+
+    If a guarded write raises this exception, that write has changed nothing. LockLost is not a subclass of
+    ConditionFailed, because reading again and retrying cannot help.
+    """
 
 
 class OutcomeUnknown(Error):
-    """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception. A
-    function then starts at most once. A node that already has the write does not apply it again, but another may. An
-    increment or a write with a condition runs once, because its retry goes only to the node that may have it. At a pair,
-    a retry may go to either node; see "Retries" in docs/reference/clients.md.
+    """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception.
 
-    With a reason such as WRONG_TYPE, one node of a cluster may have applied the write, and another node has then
-    rejected the retry. Read the key to find out."""
+    With that id, a function starts at most once. A node that already has the write does not apply it again, but another
+    node may. An increment or a conditional write runs once, because its retry goes only to the node that may have
+    applied it. In a pair, a retry may go to either node; see "Retries" in docs/reference/clients.md.
+
+    With a reason such as WRONG_TYPE, one node of a cluster may have applied the write before another node rejected the
+    retry. Read the key to find out.
+    """
 
 
 class ReplicasPending(Error):
-    """The write is stored at one node, but not yet at as many as requested. It will get there; do not start it again.
-    Repeat it with the same request_id to wait for longer."""
+    """The write is stored on one node, but not yet on as many nodes as requested.
+
+    Replication continues, so do not start the write again as a new operation. To wait longer, repeat the write with the
+    same request_id.
+    """
 
 
 class FunctionFailed(Error):
-    """The function has run and reported a failure. A repetition with the same request_id returns the same one."""
+    """The function has run and reported a failure. A retry with the same request_id returns the same failure."""
 
-    # The ends of a program's standard output and standard error.
+    # The last part of a program's standard output and standard error.
     output = ""
     error_output = ""

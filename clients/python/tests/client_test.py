@@ -376,7 +376,7 @@ class RequestStoresTest(ServerTest):
             call = threads.submit(self.client.call, "pay")
             wait_for("the run", self.runs.read_text)
             self.a.kill()
-            wait_for("a retry", lambda: call.done() or any("another request store" in line for line in log.output))
+            wait_for("a retry", lambda: call.done() or any("in a request store that" in line for line in log.output))
             self.a.start()
             self.assertEqual(getattr(call.exception(), "reason", ""), "SERVER_CRASHED")
         self.a.kill()

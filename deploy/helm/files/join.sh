@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The init container of a node. It ends once the volume has a data directory that the node may serve.
+# The init container of a node. It exits once the volume has a data directory that the node may serve.
 #
 # | the volume           | the other pods                        | action                              |
 # | has a data directory | any                                   | none, even if the node was removed  |
 # | has none             | one is ready                          | become a member, and copy its data  |
 # | has none             | with a witness: the other has data    | the same; it may need this node     |
-# | has none, in pod 0   | all report that they have none either | found the cluster                   |
+# | has none, in pod 0   | all report that they have none either | bootstrap the cluster               |
 # | has none             | any other case                        | wait, because a pod may have data   |
 #
 # The data directory records the members, so a node needs no list of peers, and pods do not change with their number.
@@ -32,7 +32,7 @@ log_in() {
 
 # status_at ADDRESS: prints the status of the node there as JSON. Fails unless the node belongs to this cluster.
 status_at() {
-  # The exit code of status is the verdict on the whole cluster, which is not safe while a node joins.
+  # The exit code of status is the verdict on the whole cluster, which is degraded while a node joins.
   { lamppost --node "$1" --timeout 5s --output json status 2>/dev/null || true; } |
     grep -F "\"cluster\":\"$LAMPPOST_KV_CLUSTER\""
 }
@@ -111,7 +111,7 @@ has_all_data() {
     [[ $members != *'"state":"MEMBER_STATE_SEED"'* ]] && own_state_is SERVING
 }
 
-# copy_from POD: runs the node until it has all data. Fails if the node ends, or if POD is no source any more.
+# copy_from POD: runs the node until it has all data. Fails if the node exits, or if POD can no longer be the source.
 copy_from() {
   local source node
   source=$(host_of "$1"):$LAMPPOST_KV_PORT
@@ -142,7 +142,7 @@ while true; do
     stop_placeholder
     if copy_from "$pod"; then break; fi
   elif [ "$ordinal" = 0 ] && [ ! -d "$copy" ] && others_are_empty; then
-    echo "no pod has data: founding the cluster"
+    echo "no pod has data: bootstrapping a new cluster"
     found_cluster
     exit 0
   fi

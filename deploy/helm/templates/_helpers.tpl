@@ -26,7 +26,7 @@ its own name to that of the release, because the application's objects may be na
 {{- $shape := dig "metadata" "labels" "lamppost/shape" $.Values.shape . }}
 {{- if ne $shape $.Values.shape }}
 {{- $way := "install another release, and move the data with 'lamppost dump' and 'lamppost load'" }}
-{{- fail (printf "cannot change the shape: the data belongs to a %s; %s" $shape $way) }}
+{{- fail (printf "cannot change the mode (the value 'shape'): the data belongs to a %s; %s" $shape $way) }}
 {{- end }}
 {{- end }}
 {{- if and (gt (int .Values.replicas) 2) (eq .Values.shape "pair") }}
@@ -97,7 +97,7 @@ annotations: {{ include "lamppost.withoutNulls" $values.podAnnotations }}
 automountServiceAccountToken: false
 # The variables for a Service named lamppost-kv or lamppost-rpc would look like settings.
 enableServiceLinks: false
-# Covers the preStop hook, the hand-over, the calls in progress, and closing the store.
+# Covers the preStop hook, the handover, the calls in progress, and closing the store.
 terminationGracePeriodSeconds: 75
 securityContext: {{ include "lamppost.withoutNulls" $values.podSecurityContext }}
 topologySpreadConstraints:
@@ -150,7 +150,8 @@ readinessProbe:
   httpGet: {path: /healthz, port: api}
   periodSeconds: 2
   timeoutSeconds: 2
-# Fails only if the server hangs. A node with a damaged store closes its ports and then fills, which is no failure.
+# Fails only if the server hangs. A node with a corrupt store closes its ports before it syncs again, which is not a
+# failure.
 livenessProbe:
   exec:
     command:
@@ -173,8 +174,8 @@ lifecycle:
 {{- end }}
 
 {{/*
-An upgrade restarts the witness and the first node at the same time. The other node can serve alone only with the
-witness, so a node whose peer is in sync also waits for protection.
+An upgrade restarts the witness and the first node at the same time. The other node can take over only with the
+witness's consent, so a node whose peer is in sync also waits until automatic failover is ready.
 */}}
 {{- define "lamppost.lifecycleWithWitness" -}}
 lifecycle:

@@ -95,7 +95,7 @@ spec:
     - {name: api, port: 8000, targetPort: api, appProtocol: tcp}
 ---
 # Leads clients to a ready pod. The clients of a pair can use any pod while there is a primary. The affinity lets a
-# client read its own writes otherwise: during a cut, and in a cluster.
+# client read its own writes in the other cases: during a network partition, and in a cluster.
 apiVersion: v1
 kind: Service
 metadata:

@@ -57,6 +57,15 @@ class Stopwatch {
   const std::chrono::steady_clock::time_point began_ = std::chrono::steady_clock::now();
 };
 
+void WriteToLog(const LogEvent& event) {
+  const LogLevel level = event.level == LogEvent::Level::kDebug  ? LogLevel::kDebug
+                         : event.level == LogEvent::Level::kInfo ? LogLevel::kInfo
+                                                                 : LogLevel::kWarn;
+  std::vector<LogField> fields;
+  for (const auto& [name, value] : event.fields) fields.emplace_back(name, value);
+  Log(level, event.message, fields);
+}
+
 }  // namespace
 
 size_t PeerCounts::Members() const {
@@ -217,7 +226,7 @@ void Driver::ConfirmRead(uint64_t route_version, const KeySet& keys,
   answers_.Hold({route_version, route_.CommitNumberFor(keys)},
                 [next = std::move(next)](UnconfirmedAnswers::Verdict verdict) mutable {
                   const bool is_lost = verdict == UnconfirmedAnswers::Verdict::kLost;
-                  next(is_lost ? NoPrimary("is no longer the primary") : absl::OkStatus());
+                  next(is_lost ? NoPrimary("this node is no longer the primary") : absl::OkStatus());
                 });
 }
 
@@ -685,8 +694,7 @@ void Driver::Dispatch(Output output, size_t announced_key_changes) {
     absl::MutexLock lock(&reads_mutex_);
     for (std::function<void()>& read : output.reads) reads_.push_back(std::move(read));
   }
-  for (const std::string& note : output.notes) Log(LogLevel::kInfo, note);
-  for (const std::string& warning : output.warnings) Log(LogLevel::kWarn, warning);
+  for (const LogEvent& event : output.log) WriteToLog(event);
   if (!output.damage.ok() && options_.on_damage) options_.on_damage(output.damage);
   SendReplies(output.replies);
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
@@ -749,7 +757,7 @@ void Driver::SendTogether(size_t answers, absl::FunctionRef<void()> send) {
 // waiting call gets an error, and the process ends. The next start reads the state from the disk.
 void Driver::Fail(const absl::Status& status) {
   failed_ = true;
-  Log(LogLevel::kError, "a commit failed; the node stops", {{"error", status.message()}});
+  Log(LogLevel::kError, "a commit failed; stopping the node", {{"error", status.message()}});
   const absl::Status error =
       MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                 absl::StrCat("the write may or may not have been stored: ", status.message()));

@@ -125,33 +125,34 @@ void Server::OnPublish() {
 MetricFamilies Server::Collect() const {
   const Statistics& statistics = port_->hub()->statistics;
   MetricFamilies families;
-  AddGauge(&families, "lamppost_kv_redis_connections", "Open connections of Redis clients",
+  AddGauge(&families, "lamppost_kv_redis_connections", "Open connections of Redis clients.",
            static_cast<double>(port_->channel_count()));
   AddGauge(&families, "lamppost_kv_redis_buffer_bytes",
-           "The memory for requests and replies of Redis clients",
+           "Memory used for requests and replies of Redis clients.",
            static_cast<double>(statistics.buffer_bytes));
-  AddCounter(&families, "lamppost_kv_redis_errors_total", "Error replies to Redis clients",
+  AddCounter(&families, "lamppost_kv_redis_errors_total", "Error replies to Redis clients.",
              static_cast<double>(statistics.errors));
   AddCounter(&families, "lamppost_kv_redis_closed_connections_total",
-             "Redis connections that the node has closed, because they broke the protocol or a limit",
+             "Redis connections that the node closed because they violated the protocol or a limit.",
              static_cast<double>(statistics.closed));
   AddCounter(&families, "lamppost_kv_redis_refused_connections_total",
-             "New Redis connections beyond the limit of clients", static_cast<double>(statistics.rejected));
+             "New Redis connections that were refused at the limit on clients.",
+             static_cast<double>(statistics.rejected));
   const Driver& driver = *port_->hub()->options.driver;
   const DriverMeter& meter = driver.meter();
-  AddGauge(&families, "lamppost_kv_redis_data_bytes", "The size of the live data",
+  AddGauge(&families, "lamppost_kv_redis_data_bytes", "Size of the live data.",
            static_cast<double>(meter.live_bytes));
-  AddGauge(&families, "lamppost_kv_redis_maxmemory_bytes", "The limit of the live data; 0: none",
+  AddGauge(&families, "lamppost_kv_redis_maxmemory_bytes", "Limit on the live data; 0 if there is no limit.",
            static_cast<double>(driver.eviction().live_bytes_max));
-  AddCounter(&families, "lamppost_kv_redis_evicted_keys_total", "Keys that this node has evicted",
+  AddCounter(&families, "lamppost_kv_redis_evicted_keys_total", "Keys that this node has evicted.",
              static_cast<double>(meter.evicted_keys));
   MetricFamilyBuilder failures(prometheus::MetricType::Counter, "lamppost_kv_redis_limit_failures_total",
-                               "Redis commands that have failed at the limit which this option sets");
+                               "Redis commands that failed at a limit, by the option that sets the limit.");
   for (const LimitFailures::Limit& limit : port_->hub()->limit_failures.limits())
     failures.Add(static_cast<double>(limit.count), {{"option", std::string(limit.option)}});
   failures.MoveTo(&families);
   MetricFamilyBuilder calls(prometheus::MetricType::Counter, "lamppost_kv_redis_commands_total",
-                            "Commands of Redis clients that were run or queued");
+                            "Commands of Redis clients that were run or queued.");
   for (const Command& command : port_->hub()->environment.commands.all())
     calls.Add(static_cast<double>(command.statistics->calls), {{"command", std::string(command.name)}});
   calls.MoveTo(&families);

@@ -820,13 +820,13 @@ void Node::ReportAlive() {
 
 void Node::SuspectDamage(const absl::Status& why) {
   if (suspects_damage_.exchange(true)) return;
-  Log(LogLevel::kError, "the store reports damage",
+  Log(LogLevel::kError, "the store reports corruption",
       {{"reason", ErrorReason(why)}, {"error", std::string(why.message())}});
 }
 
 void Node::PollDamage(uint64_t now_ms) {
   constexpr uint64_t kScrubPauseMs = 10'000;
-  constexpr uint64_t kHandOverMsMax = 30'000;
+  constexpr uint64_t kSendRemainingMsMax = 30'000;
   UpdateDelivery();
   if (AreFilesDeleted() && !shared_settings_->Own()->files_deleted()) {
     shared_settings_->NoteFilesDeleted();
@@ -841,17 +841,17 @@ void Node::PollDamage(uint64_t now_ms) {
     scrubber_->Request([](const absl::Status&) {});
   }
   const auto any_peer = [this](auto holds) { return std::ranges::any_of(replicator_->peers(), holds); };
-  if (!is_handing_over_) return;
+  if (!is_sending_remaining_) return;
   raw_node_->control()->RefuseWritesForGood(ShuttingDown());
-  if (!hand_over_ms_) hand_over_ms_ = now_ms;
+  if (!sending_since_ms_) sending_since_ms_ = now_ms;
   const auto has_all = [this](const Peer& peer) {
     return replicator_->version_vector().IsCoveredBy(peer.report().version_vector);
   };
   const auto receives = [](const Peer& peer) {
     return peer.link().IsReplicating() && !peer.needs_unreadable_data();
   };
-  if (any_peer(has_all) || !any_peer(receives) || now_ms >= *hand_over_ms_ + kHandOverMsMax)
-    has_handed_over_ = true;
+  if (any_peer(has_all) || !any_peer(receives) || now_ms >= *sending_since_ms_ + kSendRemainingMsMax)
+    has_sent_remaining_ = true;
 }
 
 void Node::UpdateDelivery() {
@@ -887,14 +887,14 @@ absl::Status Node::CheckCanVouch(const Identity& caller, const OwedWrites& owed)
   if (absl::Status status = damage(); !status.ok()) return status;
   if (AreFilesDeleted()) return refuse(reasons::kFilesDeleted, "files of its store were deleted");
   if (!owed.AreHeldBy(replicator_->me(), replicator_->version_vector()))
-    return refuse(reasons::kMemberNotInSync, "it lacks writes of the damaged store");
+    return refuse(reasons::kMemberNotInSync, "it is missing writes of the corrupt store");
   if (owed.may_be_incomplete && failover_ && failover_->status().primary != settings_.node_id) {
     return refuse(reasons::kMemberNotInSync,
-                  "it is not the primary, and may lack writes that the damage has destroyed");
+                  "it is not the primary, and may be missing writes that the corruption has destroyed");
   }
   // The replacement of the caller's store would not count as new, which would end the wait; see loss.h.
   if (const std::optional<FailoverStatus> status = driver_->route().status(); status && status->loss)
-    return refuse(reasons::kNotPrimary, "it waits for 'lamppost hand-over --force' after a loss");
+    return refuse(reasons::kNotPrimary, "it is waiting for 'lamppost hand-over --force' after a loss");
   return absl::OkStatus();
 }
 

@@ -107,9 +107,9 @@ class Node : private Outbox {
   Delivery delivery() const;
   // Rejects writes from the first call on. Returns true once a peer has all writes, or none is receiving
   // them.
-  bool HandOver() {
-    is_handing_over_ = true;
-    return has_handed_over_;
+  bool SendRemainingWrites() {
+    is_sending_remaining_ = true;
+    return has_sent_remaining_;
   }
 
  private:
@@ -194,11 +194,11 @@ class Node : private Outbox {
   uint64_t next_observation_ms_ = 0;
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
-  uint64_t polled_counter_ = 0;           // Of the clock, at the latest poll.
-  bool had_events_ = false;               // Between the latest two polls.
-  uint64_t last_refusal_ms_ = 0;          // When this node last rejected a message of another node.
-  uint64_t next_scrub_ms_ = 0;            // Limits the scrubs after suspicions.
-  std::optional<uint64_t> hand_over_ms_;  // When the hand-over began.
+  uint64_t polled_counter_ = 0;               // Of the clock, at the latest poll.
+  bool had_events_ = false;                   // Between the latest two polls.
+  uint64_t last_refusal_ms_ = 0;              // When this node last rejected a message of another node.
+  uint64_t next_scrub_ms_ = 0;                // Limits the scrubs after suspicions.
+  std::optional<uint64_t> sending_since_ms_;  // The time of the first poll after SendRemainingWrites.
   // These for any thread.
   absl::Mutex health_mutex_;
   // The state that the health service shows, and whether the node is ready.
@@ -206,8 +206,8 @@ class Node : private Outbox {
   std::atomic<bool> has_open_ports_{false};  // Until then, the node reports no health.
   std::atomic<bool> is_running_{false};      // It has started, and no commit has failed.
   std::atomic<bool> is_draining_{false};
-  std::atomic<bool> is_handing_over_{false};
-  std::atomic<bool> has_handed_over_{false};
+  std::atomic<bool> is_sending_remaining_{false};
+  std::atomic<bool> has_sent_remaining_{false};
   std::atomic<uint64_t> snapshot_bytes_{0};  // An estimate, as of the driver's latest poll.
   mutable absl::Mutex delivery_mutex_;
   Delivery delivery_ ABSL_GUARDED_BY(delivery_mutex_);

@@ -49,9 +49,10 @@ void Scrubber::Request(Done done) {
     if (is_slow_) pace_->Stop();
     return requests_.push_back(std::move(done));
   }
-  const absl::Status refusal = stopped_ ? ShuttingDown()
-                                        : MakeError(absl::StatusCode::kResourceExhausted,
-                                                    reasons::kOverloaded, "too many calls wait for a scrub");
+  const absl::Status refusal = stopped_
+                                   ? ShuttingDown()
+                                   : MakeError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
+                                               "too many calls are waiting for a scrub");
   lock.Release();
   done(refusal);
 }
@@ -90,9 +91,9 @@ absl::Status Scrubber::RunPass() {
   absl::Status status = storage_->CheckTables(&*pace_);
   if (status.ok()) status = CheckContent();
   if (status.ok()) {
-    Log(LogLevel::kInfo, "the scrub has found all data intact", {{"elapsed_ms", MonotonicMs() - begun_ms}});
+    Log(LogLevel::kInfo, "the scrub found no corruption", {{"elapsed_ms", MonotonicMs() - begun_ms}});
   } else if (absl::IsDataLoss(status)) {
-    Log(LogLevel::kError, "the scrub has found damage; check the disk",
+    Log(LogLevel::kError, "the scrub found corruption; check the disk",
         {{"reason", ErrorReason(status)}, {"error", std::string(status.message())}});
     storage_->StopCompactions();
     driver_->ReportDamage();

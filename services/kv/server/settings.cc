@@ -28,19 +28,29 @@ constexpr char kProgram[] = "lamppost-kv";
 constexpr char kDescription[] =
     R"(lamppost-kv: a node of a replicated key-value store.
 
-Example, a cluster of two nodes on this machine, each of which takes writes at any time:
+Example: start a single node, write a key and read it.
+  lamppost-kv &
+  lamppost put x 10
+  lamppost get x
+
+Example: start a cluster of two nodes on this machine. Both accept writes, and replicate them asynchronously.
   lamppost-kv --id A --port 8000 --peers http://127.0.0.1:8001 &
   lamppost-kv --id B --port 8001 --peers http://127.0.0.1:8000 &
 
-For exact locks and counters, make them a pair from their first start: add --witness URL or --pair to both.)";
+For a primary and a replica with automatic failover, add --pair to both nodes from their first start. Add
+--witness URL instead to keep locks and counters linearizable during a network partition.)";
 
+// No example uses this name, so a node that was started without options never shares a data directory with
+// one.
+constexpr char kDefaultNodeId[] = "solo";
 constexpr char kDefaultSentinelName[] = "mymaster";
 constexpr absl::Duration kDurationMax = absl::Hours(24 * 365);
 
 // The command line as given.
 struct Flags {
   ServerFlags server;
-  std::string id;
+  std::string id = kDefaultNodeId;
+  bool has_id = false;  // Whether --id or its variable was given.
   std::string peers;
   std::string data_dir;
   std::string backup_dir;
@@ -76,20 +86,20 @@ constexpr uint64_t kCacheBytesMin = uint64_t{2} << 20;
 
 void DeclarePair(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Pair");
-  app->add_flag(
-      "--pair", flags->pair,
-      "Run as one of at most two nodes, whose primary serves all clients; --witness and --redis-port "
-      "imply it");
-  app->add_option(
-         "--witness", flags->witness,
-         "Serve clients without the other node only with the consent of the lamppost-kv at URL, which "
-         "runs on a third host with --as-witness")
+  app->add_flag("--pair", flags->pair,
+                "Run as a node of a pair: at most two nodes, a primary that serves all clients and a "
+                "replica, with automatic failover; --witness and --redis-port imply this option");
+  app->add_option("--witness", flags->witness,
+                  "Use the witness at URL as a tiebreaker: a node needs its consent to start serving without "
+                  "the other node, which prevents split brain; the witness is a lamppost-kv with "
+                  "--as-witness on a third host")
       ->type_name("URL");
-  app->add_flag("--as-witness", flags->as_witness,
-                "Run as the witness of pairs: keep only their records, and refuse clients");
+  app->add_flag(
+      "--as-witness", flags->as_witness,
+      "Run as a witness for pairs: store only the records that decide their failovers, and reject clients");
   app->add_option("--failover-timeout", flags->failover_timeout,
-                  "Replace a primary or drop a replica that is silent for this long, from 1s to 30s; the "
-                  "longer value of the two nodes applies; if not given, 2s")
+                  "Fail over from a primary, or drop a replica, that has not responded for this long, from "
+                  "1s to 30s; if the nodes have different values, the longer one applies; if not given, 2s")
       ->type_name("DURATION");
   app->add_option(
          "--failover-wait", flags->failover_wait,
@@ -97,23 +107,22 @@ void DeclarePair(CLI::App* app, Flags* flags) {
          "least --failover-timeout; if not given, 30s; no effect with --witness")
       ->type_name("DURATION|forever");
   app->add_flag("--await-first-sync", flags->await_first_sync,
-                "With an empty or restored store, serve no client until the other node answers, whatever "
-                "--failover-wait is; --witness implies it");
+                "Serve no clients from an empty or restored store until the other node responds, regardless "
+                "of --failover-wait; --witness implies this option");
 }
 
 void DeclareSentinel(CLI::App* app, Flags* flags) {
   app->add_option("--redis-sentinel-port", flags->sentinel_port,
-                  "Answer clients that expect Redis Sentinel on this port, such as 26379, without a password")
+                  "Serve clients that expect Redis Sentinel on this port, such as 26379, without a password")
       ->check(CLI::Range(1, 65535))
       ->type_name("PORT");
-  app->add_option(
-         "--redis-sentinel-name", flags->sentinel_name,
-         "Call the master NAME for Sentinel clients that do not tell which name they expect, such as "
-         "redis-py; if not given, mymaster")
+  app->add_option("--redis-sentinel-name", flags->sentinel_name,
+                  "Report NAME as the master's name to Sentinel clients that do not say which name they "
+                  "expect, such as redis-py; if not given, mymaster")
       ->type_name("NAME");
   app->add_option("--redis-sentinel-announce", flags->sentinel_announce,
                   "Tell Sentinel clients that this node's Redis port is at HOST:PORT; if not given, "
-                  "--redis-port at the host at which the other node reaches this one")
+                  "--redis-port on the host at which the other node reaches this node")
       ->type_name("ADDRESS");
 }
 
@@ -134,10 +143,11 @@ std::string OwnPolicyName(const std::string& name) {
 void DeclareStorage(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Storage");
   app->add_option("--data-dir", flags->data_dir,
-                  "The data directory; if not given, $STATE_DIRECTORY or else ./ID.lamppost")
+                  "Store data in DIR; if not given, in $STATE_DIRECTORY or else ./ID.lamppost")
       ->type_name("DIR");
   app->add_option("--backup-dir", flags->backup_dir,
-                  "Report to health and the metrics whether the backups in DIR are overdue or have failed")
+                  "Report in 'lamppost health' and in the metrics whether the backups in DIR are overdue or "
+                  "have failed")
       ->type_name("DIR");
   app->add_option(
          "--durability", flags->durability,
@@ -145,12 +155,13 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
       ->check(CLI::IsMember({"sync", "interval"}))
       ->capture_default_str();
   app->add_option("--scrub-interval", flags->scrub_interval,
-                  "Check all stored data for damage at this interval, such as 12h; 0: never")
+                  "Check all stored data for corruption at this interval, such as 12h; 0 disables the check")
       ->capture_default_str()
       ->type_name("DURATION");
-  app->add_option("--tombstone-retention", flags->tombstone_retention,
-                  "Keep a deletion for this long after every member has it, such as 30m, so that interrupted "
-                  "watches can resume. Very many deletions are kept for less")
+  app->add_option(
+         "--tombstone-retention", flags->tombstone_retention,
+         "Keep the tombstone of a deleted key for this long after every member has it, such as 30m, so that "
+         "interrupted watches can resume; if there are very many tombstones, they are kept for less time")
       ->capture_default_str()
       ->type_name("DURATION");
 }
@@ -161,7 +172,8 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
       app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMax},
       "Reject values that are larger than this, at most 32MiB; if not given, 1MiB, or 32MiB in a pair");
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
-                "Accept only deletions while less than this is free, besides the room for compactions");
+                "Accept only deletions while less than this much disk space is free, not counting the space "
+                "needed for compactions");
   AddSizeOption(
       app, "--redis-maxmemory", &flags->redis_maxmemory, {},
       "Limit the live data on the disk to this size, by evicting keys or else by rejecting writes; if "
@@ -184,28 +196,29 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
 void Declare(CLI::App* app, Flags* flags) {
   app->description(kDescription);
   app->option_defaults()->group("Cluster");
-  app->add_option("--id", flags->id, "This node's name: 1 to 32 characters of A-Z a-z 0-9 . _ -")
-      ->required()
+  app->add_option("--id", flags->id,
+                  "Name this node, with 1 to 32 characters of A-Z a-z 0-9 . _ -; required for a node with "
+                  "peers, a node of a pair and a witness")
+      ->capture_default_str()
       ->type_name("ID");
-  app->add_option(
-         "--peers", flags->peers,
-         "The cluster's nodes, as http://HOST:PORT,http://HOST:PORT, or with https:// for TLS; the same "
-         "list works on every host, since a node skips its own address")
+  app->add_option("--peers", flags->peers,
+                  "Replicate with these nodes, given as http://HOST:PORT,http://HOST:PORT, or with https:// "
+                  "for TLS; the same list works on every host, since a node skips its own address")
       ->type_name("URL,...");
-  app->add_option("--cluster", flags->cluster, "The cluster's name, which must be the same for all its nodes")
+  app->add_option("--cluster", flags->cluster,
+                  "Name the cluster or pair; all of its nodes must use the same name")
       ->capture_default_str()
       ->type_name("NAME");
-  app->add_option(
-         "--clock", flags->clock,
-         "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
-         "the wall clock, so that the later write wins, as applications expect; if not given, logical, or "
-         "hybrid in a pair")
+  app->add_option("--clock", flags->clock,
+                  "Choose the clock that orders concurrent writes (last-writer-wins). logical: a Lamport "
+                  "clock that counts events; hybrid: a Lamport clock that follows the wall clock, so that "
+                  "the later write wins, as applications expect; if not given, logical, or hybrid in a pair")
       ->check(CLI::IsMember({"logical", "hybrid"}));
 
   DeclarePair(app, flags);
 
   app->option_defaults()->group("Network");
-  DeclarePort(app, /*image_port=*/8000, &flags->server);
+  DeclarePort(app, /*default_port=*/8000, &flags->server);
   app->add_option(
          "--redis-port", flags->redis_port,
          "Also serve Redis clients on this port, such as 6379; only on loopback unless there is TLS, "
@@ -215,18 +228,19 @@ void Declare(CLI::App* app, Flags* flags) {
   app->add_option("--redis-socket", flags->redis_socket,
                   "Also serve Redis clients at this Unix socket, for the user and the group of the node")
       ->type_name("PATH");
-  app->add_option("--redis-plain-text-from", flags->redis_plain_text_from,
-                  "With TLS, accept Redis and Sentinel clients in plain text only from this host and these "
-                  "networks, such as 172.17.0.0/16; localhost adds no network; if not given, anywhere")
+  app->add_option(
+         "--redis-plain-text-from", flags->redis_plain_text_from,
+         "Accept plain text from Redis and Sentinel clients only on this host and in these networks, such as "
+         "172.17.0.0/16; requires TLS; localhost adds no network; if not given, from anywhere")
       ->type_name("NETWORK,...");
   app->add_option("--redis-threads", flags->redis_threads,
                   "Serve the sockets of Redis clients with this many threads, and their scans and reads from "
-                  "disk with twice as many; if not given, one for every two processors")
+                  "disk with twice as many; if not given, one for every two CPUs")
       ->check(CLI::Range(1, 64))
       ->type_name("N");
   app->add_option("--redis-command-timeout", flags->redis_command_timeout,
-                  "End a Redis command, transaction or script without effect after this time, during which "
-                  "other writes wait; if not given, 30s")
+                  "Abort a Redis command, transaction or script that runs for this long, so that it has no "
+                  "effect; other writes wait while it runs; if not given, 30s")
       ->type_name("DURATION");
   DeclareSentinel(app, flags);
   app->add_flag("--list-redis-commands")->description("List the commands of the Redis port, and exit");
@@ -342,7 +356,7 @@ absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
   if (!address.ok()) return address.status();
   if (!has_credentials && !IsLoopback(address->host)) {
     settings->warnings.push_back(
-        absl::StrCat("serves Redis clients without a password on ", address->HostPort(),
+        absl::StrCat("serving Redis clients without a password on ", address->HostPort(),
                      ": everyone who can reach this port can read and write everything"));
   }
   if (!settings->redis_access_file.empty()) {
@@ -451,9 +465,8 @@ absl::Status TakePair(const Flags& flags, Settings* settings) {
   }
   if (flags.witness.empty() && options.wait_ms < options.timeout_ms) {
     return UsageError(
-        absl::StrCat("--failover-wait is shorter than --failover-timeout, so a restarted node could serve "
-                     "beside the primary; "
-                     "raise --failover-wait to at least ",
+        absl::StrCat("--failover-wait is shorter than --failover-timeout, so a restarted node could become a "
+                     "second primary (split brain); raise --failover-wait to at least ",
                      absl::FormatDuration(absl::Milliseconds(options.timeout_ms))));
   }
   settings->failover = options;
@@ -494,9 +507,9 @@ absl::Status CheckIsThirdNode(const Address& witness, const Settings& settings) 
   };
   const bool is_self = std::ranges::any_of(settings.listen, is_witness);
   if (!is_self && std::ranges::none_of(settings.peers, is_witness)) return absl::OkStatus();
-  return UsageError(absl::StrCat("--witness: ", witness.HostPort(),
-                                 is_self ? " is this node" : " is one of --peers",
-                                 ", but a witness is no member: use a third lamppost-kv with --as-witness"));
+  return UsageError(
+      absl::StrCat("--witness: ", witness.HostPort(), is_self ? " is this node" : " is one of --peers",
+                   ", but a witness cannot be a member: use a third lamppost-kv with --as-witness"));
 }
 
 // A store may know more members than --peers, or fewer. So Node checks --peers when it has opened its store.
@@ -516,12 +529,12 @@ absl::Status TakeWitnessRole(const Flags& flags, Settings* settings) {
   if (!flags.as_witness) return absl::OkStatus();
   if (!settings->peers.empty() || settings->failover) {
     return UsageError(
-        "--as-witness: a witness is no member and serves no clients; remove --peers, --pair, --witness and "
-        "--redis-port");
+        "--as-witness: a witness is not a member and serves no clients; remove --peers, --pair, --witness "
+        "and --redis-port");
   }
   if (flags.durability != "sync")
     return UsageError(
-        "--as-witness: with --durability interval, a witness could forget a decision; remove it");
+        "--as-witness: with --durability interval, a witness could forget a decision; remove --durability");
   return absl::OkStatus();
 }
 
@@ -549,7 +562,27 @@ absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& setti
                                  "block that port for clients and add --insecure"));
 }
 
+// Nodes that work together need different ids, so only a node that runs by itself may use the default.
+absl::Status CheckIdIsGiven(const Flags& flags) {
+  if (flags.has_id) return absl::OkStatus();
+  const char* const option = flags.as_witness         ? "--as-witness"
+                             : !flags.peers.empty()   ? "--peers"
+                             : !flags.witness.empty() ? "--witness"
+                             : flags.pair             ? "--pair"
+                             : flags.redis_port >= 0  ? "--redis-port"
+                                                      : nullptr;
+  if (option == nullptr) return absl::OkStatus();
+  return UsageError(absl::StrCat(
+      "--id is required with ", option,
+      ", because each node and witness needs a unique name; add one, such as --id ",
+      flags.as_witness ? "W" : "A",
+      flags.as_witness
+          ? ""
+          : absl::StrCat(". To keep the data of a node that ran without --id, use --id ", kDefaultNodeId)));
+}
+
 absl::StatusOr<Settings> Check(Flags flags) {
+  if (absl::Status status = CheckIdIsGiven(flags); !status.ok()) return status;
   Settings settings;
   security::TlsFiles& files = flags.server.tls;
   if (flags.redis_port >= 0 && files.certificate.empty() && files.key.empty() && files.authorities.empty() &&
@@ -599,12 +632,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (!retention_ms.ok()) return retention_ms.status();
   settings.tombstone_retention_ms = *retention_ms;
   settings.faults = flags.enable_faults ? FaultMode::kEnabled : FaultMode::kDisabled;
-  if (flags.enable_faults) {
-    settings.warnings.push_back(
-        absl::StrCat("fault injection is enabled: ",
-                     settings.tls.empty() ? "every client that can reach this port" : "every admin",
-                     " can disrupt the replication"));
-  }
+  if (flags.enable_faults) WarnAboutRemoteFaults("disrupt replication", &settings);
   return settings;
 }
 
@@ -654,9 +682,10 @@ std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* ar
   Flags flags;
   Declare(&app, &flags);
   std::optional<ExitNow> exit_now = ParseFlags(&app, kProgram, argc, argv, &flags.server);
-  // Like --version, it does without the required options. After an error, CLI11 may have set no variable.
+  // Like --version, this option ignores invalid options. After an error, CLI11 may have set no variable.
   if (app.count("--list-redis-commands") > 0) return ExitNow{0, redis::CommandNames()};
   if (exit_now) return *std::move(exit_now);
+  flags.has_id = app.count("--id") > 0;
   absl::StatusOr<Settings> settings = Check(flags);
   if (!settings.ok()) return WrongUsage(kProgram, settings.status());
   return *std::move(settings);

@@ -122,8 +122,7 @@ TEST(SettingsTest, UsesTheSystemdStateDirectoryByDefault) {
 
 TEST(SettingsTest, ErrorNamesTheInvalidOrMissingOption) {
   const std::vector<std::pair<std::vector<const char*>, std::string>> cases = {
-      {{"--port", "8000"}, "--id"},
-      {{"--id", "A"}, "--port"},
+      {{"--pair"}, "--id"},
       {{"--id", "A", "--port", "70000"}, "--port"},
       {{"--id", "A b", "--port", "1"}, "node id"},
       {{"--id", "", "--port", "1"}, "node id"},

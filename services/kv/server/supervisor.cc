@@ -59,7 +59,7 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
                             "asking the other members whether its data is current");
     case NodeState::kFilling:
       return notices->Alive(Readiness::kNotYet, now_ms,
-                            "copying all data from a peer; accepting only writes");
+                            "initial sync: copying all data from a peer; accepting only writes");
     case NodeState::kCatchingUp:
       return notices->Alive(Readiness::kNotYet, now_ms, "catching up with the writes of its peers");
     case NodeState::kJoining:
@@ -74,7 +74,7 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
       return notices->Alive(Readiness::kReady, now_ms, NameOf(state));
     case NodeState::kNotAMember:
       return notices->Alive(Readiness::kReady, now_ms,
-                            "no member of its peers' cluster; waiting for 'member add'");
+                            "not a member of its peers' cluster; waiting for 'member add'");
     case NodeState::kRemoved:
       return notices->Alive(Readiness::kReady, now_ms, "removed from the cluster");
   }
@@ -183,12 +183,12 @@ int Supervisor::Run() {
       if (!absl::IsDataLoss(started)) return code;
       if (settings_.is_witness) {
         Log(LogLevel::kError,
-            "keeps its damaged store and exits. A witness must not use older data: move its data directory "
-            "away, and start it empty");
+            "keeping the corrupt store and exiting. A witness must not use older data: move its data "
+            "directory away, and start the witness empty");
         return code;
       }
       if (Peers().empty()) {
-        Log(LogLevel::kError, "keeps its damaged store and exits. You can save the readable data",
+        Log(LogLevel::kError, "keeping the corrupt store and exiting. This command saves the readable data",
             {{"run", RescueAllCommand()}});
         return code;
       }
@@ -197,22 +197,24 @@ int Supervisor::Run() {
     if (!Wait(0)) break;
     notices_->SuspendWatchdog("opening the store");
     if (is_vouched) {
-      Log(LogLevel::kWarn, "a peer vouches for its data, so the node replaces its damaged store");
+      Log(LogLevel::kWarn,
+          "a peer has an intact copy of the data, so the node is replacing its corrupt store");
       lacking_peer_.reset();
       const absl::Status status = WithLock(directory, SetStoreAside);
-      if (!status.ok()) return Fail("cannot set the damaged store aside", status);
+      if (!status.ok()) return Fail("cannot quarantine the corrupt store", status);
     }
     started = Start();
     // If even an empty store fails, another one would not help.
     if (is_vouched && !started.ok()) return Fail("cannot start", started);
-    if (!is_vouched && started.ok()) node_->SuspectDamage(absl::DataLossError("as before it was closed"));
+    if (!is_vouched && started.ok())
+      node_->SuspectDamage(absl::DataLossError("the corruption was found before the store was closed"));
   }
   Log(LogLevel::kInfo, "stopped");
   return has_failed_ ? 1 : 0;
 }
 
 int Supervisor::Fail(absl::string_view what, const absl::Status& why) {
-  Log(LogLevel::kError, what, {{"reason", ErrorReason(why)}, {"error", std::string(why.message())}});
+  LogFatalError(what, why);
   return 1;
 }
 
@@ -235,8 +237,7 @@ absl::Status Supervisor::Start() {
   // The node keeps its ports with a new store, even if the system has chosen them.
   for (size_t i = 0; i < settings_.listen.size(); ++i) settings_.listen[i].port = node_->ports()[i];
   if (settings_.metrics) settings_.metrics->port = node_->metrics_port();
-  std::vector<LogField> fields = {{"node", settings_.node_id},
-                                  {"address", settings_.listen[0].host},
+  std::vector<LogField> fields = {{"address", settings_.listen[0].host},
                                   {"port", node_->port()},
                                   {"data_dir", settings_.data_directory},
                                   {"version", kVersion}};
@@ -245,12 +246,13 @@ absl::Status Supervisor::Start() {
     fields.emplace_back("redis_address", settings_.redis->host);
     fields.emplace_back("redis_port", node_->redis_port());
   }
+  if (settings_.metrics) fields.emplace_back("metrics_port", node_->metrics_port());
+  if (settings_.faults == FaultMode::kEnabled) fields.emplace_back("faults", "enabled");
   Log(LogLevel::kInfo, "serving", fields);
   for (const std::string& store : SetAsideStores(settings_.data_directory)) {
     Log(LogLevel::kWarn,
-        "a damaged store was set aside; delete it only after this command has merged or saved the writes "
-        "that "
-        "no member has",
+        "a corrupt store was quarantined; delete it only after this command has merged or saved the writes "
+        "that no member has",
         {{"run", RescueCommand(CommandAt(settings_, settings_.listen[0]) + " rescue", store)}});
   }
   return absl::OkStatus();
@@ -276,7 +278,7 @@ Supervisor::Closing Supervisor::Serve() {
     // The node first sends all that it can, whether it owes these writes or not.
     if (!is_stuck) earlier.owed.writes.RaiseAll(earlier.last_writes);
     if (!AskPeers(earlier.owed)) continue;
-    while (Wait(20) && !has_commit_met_damage_ && !node_->HandOver()) {
+    while (Wait(20) && !has_commit_met_damage_ && !node_->SendRemainingWrites()) {
     }
     return Closing::kForNow;
   }
@@ -287,7 +289,7 @@ void Supervisor::Close() {
   if (is_signalled_) Log(LogLevel::kInfo, "draining");
   if (!continues) notices_->Stopping(settings_.drain_ms + kCloseMs);
   node_->Drain();
-  notices_->SuspendWatchdog("closing the damaged store");
+  notices_->SuspendWatchdog("closing the corrupt store");
   node_.reset();
   has_commit_met_damage_ = false;
 }
@@ -308,7 +310,7 @@ bool Supervisor::AwaitVoucher(Closing closing) {
       RunCancellably([&] { return ReadOwedWrites(settings_, &pace); }, [&] { pace.Stop(); });
   if (!owed.ok()) {
     if (!Wait(0)) return false;
-    Fail("keeps its damaged store and exits, because it cannot read the files", owed.status());
+    Fail("keeping the corrupt store and exiting, because its files cannot be read", owed.status());
     has_failed_ = true;
     return false;
   }
@@ -322,7 +324,7 @@ bool Supervisor::Wait(int ms) {
   if (is_signalled_ || has_failed_) return false;
   if (node_ == nullptr) {
     notices_->Alive(ServiceNotices::Readiness::kNotYet, MonotonicMs(),
-                    "the store is damaged; waiting for a peer that has its writes; see the log");
+                    "the store is corrupt; waiting for a peer that has its writes; see the log");
   } else {
     node_->UpdateHealth();
     node_->CheckFiles();
@@ -342,12 +344,12 @@ bool Supervisor::AskPeers(const OwedWrites& owed, Closing closing) {
     absl::StrAppend(&answers, answers.empty() ? "" : "; ", peer.Target(), ": ", status.message());
   }
   const char* message =
-      "keeps its damaged store until a ready, undamaged peer has its writes; if there will be none, stop the "
-      "node and save the readable data";
+      "keeping the corrupt store until a ready peer with an intact store has its writes; if there will be no "
+      "such peer, stop the node and save the readable data";
   std::string command = RescueAllCommand();
   if (closing == Closing::kForGood && lacking_peer_) {
     message =
-        "keeps its damaged store and does not serve, because its peer may lack acknowledged writes; "
+        "keeping the corrupt store and not serving, because the peer may be missing acknowledged writes; "
         "stop the application and the node, run this command, move the data directory away, start the node, "
         "and follow 'lamppost health'";
     command = RescueCommand(CommandAt(settings_, *lacking_peer_) + " rescue", settings_.data_directory);
@@ -390,6 +392,7 @@ int RunServer(int argc, char** argv) {
   const auto& settings = std::get<Settings>(parsed);
   SignalWaiter signals;  // Before any thread starts.
   SetLogOptions(settings.log);
+  SetLogNode(settings.node_id);
   StartLogRelay(settings.log.format);
   SendLibraryMessagesToLog();
   for (const std::string& warning : settings.warnings) Log(LogLevel::kWarn, warning);

@@ -26,7 +26,7 @@ static_assert(kFormatVersion == 12, "a new format of the store may need a new kR
 
 absl::Status DamagedSnapshot(absl::string_view why) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kSnapshotDamaged,
-                   absl::StrCat("the snapshot is damaged: ", why));
+                   absl::StrCat("the snapshot is corrupt: ", why));
 }
 
 absl::Status UnknownSnapshot(absl::string_view why) {
@@ -52,8 +52,8 @@ absl::StatusOr<SnapshotHeader> DecodeSnapshotHeader(absl::string_view bytes) {
   Decoder decoder(bytes);
   const uint64_t format = decoder.Varint();
   if (decoder.ok() && format != kRecordFormat) {
-    return UnknownSnapshot(
-        absl::StrCat("the snapshot's records have format ", format, ", this software reads ", kRecordFormat));
+    return UnknownSnapshot(absl::StrCat("the snapshot's records have format ", format,
+                                        ", but this software reads ", kRecordFormat));
   }
   SnapshotHeader header;
   header.cluster = decoder.String();
@@ -99,7 +99,7 @@ absl::StatusOr<size_t> SnapshotReader::TakeMagic(absl::string_view bytes) {
   const uint64_t format = Decoder(head.substr(kSnapshotMagic.size())).BigEndian64();
   if (format != kSnapshotFormat) {
     return UnknownSnapshot(
-        absl::StrCat("the snapshot has format ", format, ", this software reads ", kSnapshotFormat));
+        absl::StrCat("the snapshot has format ", format, ", but this software reads ", kSnapshotFormat));
   }
   checksum_ = SnapshotChecksum(0, head);
   part_ = Part::kHeader;

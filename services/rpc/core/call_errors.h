@@ -22,11 +22,13 @@ inline absl::Status ShuttingDown() {
                             "the server is shutting down", kRefusalRetryDelayMs);
 }
 
-// Unlike the others, this error implies that the function may have run.
+// Returned when a shutdown kills an idempotent run. Unlike ShuttingDown, it means that the function may have
+// run.
 inline absl::Status RunInterrupted() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRunInterrupted,
-                            "the server is shutting down and has interrupted the run; a retry runs it again",
-                            kRefusalRetryDelayMs);
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kRunInterrupted,
+      "the run was interrupted because the server is shutting down; a retry runs the function again",
+      kRefusalRetryDelayMs);
 }
 
 inline absl::Status RunNotStarted(absl::string_view cause) {
@@ -51,38 +53,39 @@ inline absl::Status RequestIdExpired(absl::string_view why) {
                    absl::StrCat("the request id has expired: ", why));
 }
 
-// Unlike the error for an expired id, this error does not promise that nothing has run.
+// Returned when a run ends and its record no longer exists. Unlike RequestIdExpired, it tells the caller that
+// the function has run.
 inline absl::Status OutcomeLost() {
   return MakeError(
       absl::StatusCode::kUnavailable, reasons::kStorageFailed,
       "the function has run, but its record was removed in the meantime, so its outcome cannot be stored");
 }
 
-// The function may have run. `refusal` is the error for a call that has not.
+// Returned when the store fails or is full, and the function may already have run. `refusal` is the store's
+// error, which a call would get if nothing had run.
 inline absl::Status OutcomeNotStored(const absl::Status& refusal) {
-  return MakeRetryableError(
-      absl::StatusCode::kUnavailable, reasons::kStorageFailed,
-      absl::StrCat("the function may have run, so retry only with the same request id; its "
-                   "outcome is not available, because ",
-                   refusal.message()),
-      kRefusalRetryDelayMs);
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
+                            absl::StrCat("the function may have run, so retry only with the same request id; "
+                                         "the outcome is not available, because ",
+                                         refusal.message()),
+                            kRefusalRetryDelayMs);
 }
 
-// Only for the call log, since no caller is left to receive it.
+// Appears only in the call log, because all callers have disconnected.
 inline absl::Status AllCallersLeft() {
   return MakeError(absl::StatusCode::kCancelled, reasons::kCancelled,
-                   "all callers left before a run began on this server");
+                   "all callers disconnected before a run began on this server");
 }
 
 inline absl::Status RequestIdReused() {
   return InvalidInput(reasons::kRequestIdReused,
-                      "the request id was used with another method or other params; choose a new one");
+                      "the request id was used with another method or other params; use a new request id");
 }
 
 inline absl::Status RequestStoreMismatch() {
   return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRequestStoreMismatch,
-                   "the call names another request store, so this server cannot know whether it has run; "
-                   "send it to a server with that store");
+                   "the call names another request store, so this server cannot know whether the function "
+                   "has run; send the call to a server that uses that store");
 }
 
 inline absl::Status StoreUnavailable() {
@@ -106,10 +109,12 @@ inline Outcome ServerCrashed() {
                         "the server stopped during the run; the function may or may not have finished");
 }
 
-// For a record whose owner is alive, but has no run for it.
+// The outcome for a stray record: a record whose owner is alive, but is not running the call (see
+// Engine::EndIfStray).
 inline Outcome StrayRecordOutcome() {
-  return UnknownOutcome(kServerCrashed,
-                        "after a failure of the request store, the id has a record that belongs to no run");
+  return UnknownOutcome(
+      kServerCrashed,
+      "a failure of the request store left a record for this request id that belongs to no run");
 }
 
 }  // namespace lamppost::rpc

@@ -36,7 +36,8 @@ void CallLog::TurnedAway(CallerId caller, const absl::Status& reason) {
 CallLog::Calls::iterator CallLog::Release(CallerId caller) {
   const auto held = held_.extract(caller);
   if (held.empty()) return calls_.end();
-  const auto entry = calls_.find(held.mapped());  // Another attempt may have ended the call long ago.
+  // The log may have dropped the call, if another attempt ended it long ago.
+  const auto entry = calls_.find(held.mapped());
   if (entry != calls_.end()) --entry->second.attempts_held;
   return entry;
 }

@@ -25,13 +25,13 @@ struct LoggedCall {
 
   RequestId id;
   std::string id_text;
-  std::string fingerprint;  // Of method and params.
+  std::string fingerprint;  // A hash of method and params; see Fingerprint.
   std::string method;
   std::string params;  // JSON; empty if it exceeds CallLog::kJsonBytesMax.
   State state = State::kQueued;
   uint64_t attempts = 0;
-  uint64_t attempts_held = 0;  // Of them, those that an injected fault keeps from the engine at present.
-  bool is_in_engine = false;   // If set, the engine is going to end the call.
+  uint64_t attempts_held = 0;  // How many of the attempts an injected fault is delaying right now.
+  bool is_in_engine = false;   // An attempt has reached the engine, which will finish or abort the call.
   uint64_t received_unix_ms = 0;
   uint64_t ended_unix_ms = 0;  // For kDone and kAborted.
   std::optional<Progress> progress;
@@ -44,7 +44,7 @@ struct LoggedCall {
 // Keeps all calls in progress, which the server limits, and the latest kEndedMax that have ended.
 class CallLog {
  public:
-  using Number = uint64_t;  // Counts the calls in the order of their first attempts, from 1.
+  using Number = uint64_t;  // Calls are numbered from 1, in the order of their first attempts.
   using Calls = std::map<Number, LoggedCall, std::greater<>>;
 
   static constexpr size_t kEndedMax = 1000;
@@ -53,13 +53,16 @@ class CallLog {
   // Sets the time of the following events.
   void SetTime(uint64_t unix_ms) { unix_ms_ = unix_ms; }
 
-  // Counts an attempt that has reached the engine, unless Held has counted it. An aborted call is in progress
-  // again afterwards. params: their canonical text.
+  // Records that an attempt has reached the engine, and returns the number of its call. An attempt that Held
+  // has counted is not counted again. If the call was aborted, it is in progress again. `params` is the
+  // CanonicalText of the params.
   Number Attempted(CallerId caller, const CallInput& input, const std::string& fingerprint,
                    const std::string& params);
-  // Counts an attempt that an injected fault keeps from the engine. Attempted or TurnedAway must follow.
+  // Counts an attempt that an injected fault delays before it reaches the engine (a "held" attempt).
+  // Attempted or TurnedAway must follow for the same caller.
   void Held(CallerId caller, const CallInput& input);
-  // Ends a held attempt, and aborts its call unless another attempt is in progress. Ignores other callers.
+  // Records that a held attempt was rejected without reaching the engine. Aborts its call unless another
+  // attempt is in progress. Does nothing if `caller` has no held attempt.
   void TurnedAway(CallerId caller, const absl::Status& reason);
   // These functions ignore calls that have ended.
   void Started(Number number);
@@ -72,14 +75,14 @@ class CallLog {
 
  private:
   Number Open(const CallInput& input, const std::string& fingerprint, const std::string& params);
-  // Returns the call of a held attempt, or calls_.end().
+  // Stops counting the caller's attempt as held, and returns its call. Returns calls_.end() if there is none.
   Calls::iterator Release(CallerId caller);
   LoggedCall* FindInProgress(Number number);
   LoggedCall* End(Number number, LoggedCall::State state);
 
   Calls calls_;
   std::map<std::pair<RequestId, std::string>, Number> numbers_;  // By request id and fingerprint.
-  std::deque<Number> ended_;                                     // In the order of their ends.
+  std::deque<Number> ended_;                                     // The calls that have ended, oldest first.
   std::map<CallerId, Number> held_;
   Number next_number_ = 1;
   uint64_t unix_ms_ = 0;

@@ -1,7 +1,8 @@
-// Limits the concurrent runs of each function, and keeps its other calls in the order of their arrival.
+// Limits the concurrent runs of each function. Each run occupies one of the function's slots. The other calls
+// are queued in the order of their arrival.
 //
-// A call in the queue counts towards the queue's limit only after Wait. Until then it may turn out to need no
-// slot, because its outcome is already stored.
+// A call enters the queue before the engine knows whether it needs a slot: its outcome may already be stored.
+// The call therefore counts towards the queue's limit only after Wait has been called for it.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_CONCURRENCY_LIMITER_H_
@@ -22,14 +23,14 @@ namespace lamppost::rpc {
 
 class ConcurrencyLimiter {
  public:
-  using Place = uint64_t;  // Of one call. Lower places come first.
+  using Place = uint64_t;  // A call's position in the queue. Lower places come first.
 
   // Returns a place behind all earlier ones.
   Place NewPlace() { return next_place_++; }
   // Puts a call into the queue at its place, unless it is already there.
   void Enter(const std::string& function, Place place, const RequestId& id);
-  // Counts the call as waiting. If more calls then wait than the free slots and the queue can hold, returns
-  // the last of them, which must be withdrawn. REQUIRES: the call is in the queue.
+  // Counts the call as waiting for a slot. If the waiting calls now exceed the free slots plus `queue_max`,
+  // returns the last waiting call, which the engine must withdraw. REQUIRES: the call is in the queue.
   std::optional<RequestId> Wait(const std::string& function, Place place, size_t slots_max, size_t queue_max);
   // Takes a call out of the queue. Returns false if it was not there.
   bool Withdraw(const std::string& function, Place place);
@@ -40,7 +41,7 @@ class ConcurrencyLimiter {
   // Takes a slot for the first call, which leaves the queue. Returns false if none is free.
   // REQUIRES: the queue is not empty.
   bool TakeFirst(const std::string& function, size_t slots_max);
-  // REQUIRES: a slot of the function is taken.
+  // Frees a slot. REQUIRES: a slot of the function is taken.
   void GiveBack(const std::string& function);
 
   size_t taken(absl::string_view function) const;
@@ -50,7 +51,7 @@ class ConcurrencyLimiter {
   struct Slots {
     size_t taken = 0;
     std::map<Place, RequestId> queue;
-    std::set<Place> waiting;  // A part of the queue.
+    std::set<Place> waiting;  // The places in `queue` for which Wait has been called.
   };
   void DropIfUnused(const std::string& function);
 

@@ -62,7 +62,8 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
       request->log_number = log_number;  // The log may have dropped the entry of an earlier run.
       return Join(request, caller);
     }
-    // A retry inherits only the place, so it sees the present function and the present record.
+    // The old request has no callers, and only keeps its place in the queue. A retry inherits that place and
+    // nothing else, so it looks up the function and the record afresh.
     if (request->fingerprint == fingerprint) kept_place = request->place;
     Erase(request);
   }
@@ -93,7 +94,9 @@ absl::Status Engine::CheckCapacity(size_t params_bytes) const {
   return absl::OkStatus();
 }
 
-// A call that is running is never too old. Otherwise its function could start after a rejection.
+// Rejects an id that is too old or from the future. Engine::Call applies this check only to new requests: if
+// a retry of a request in progress were rejected as too old, its function could still start after that
+// rejection.
 absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
   if (sweeper_.IsTooOld(input.id, now.wall_ms))
     return RequestIdExpired("it is older than the retention time");
@@ -104,7 +107,8 @@ absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
   return absl::OkStatus();
 }
 
-// Not final: a recorded outcome is returned even if its function no longer exists.
+// Returns why this call may not start a new run, or OK. The error is sent only if the store has no outcome
+// for the id: a recorded outcome is returned even if its function no longer exists.
 absl::Status Engine::CheckNewCall(const CallInput& input, const Function* function) const {
   if (function == nullptr) return registry_->UnknownError(input.method);
   if (absl::Status status = function->params->Check(input.params); !status.ok()) return status;
@@ -113,7 +117,7 @@ absl::Status Engine::CheckNewCall(const CallInput& input, const Function* functi
 
 void Engine::Join(Request* request, CallerId caller) {
   if (request->callers.size() >= options_.callers_per_request_max) {
-    return ReplyTo(caller, Overloaded("too many callers wait for this request id"));
+    return ReplyTo(caller, Overloaded("too many callers are waiting for this request id"));
   }
   ++counts_.joined;
   request->callers.push_back(caller);
@@ -257,7 +261,7 @@ void Engine::KillAll(const Times& now) {
       case Request::Phase::kRunning:
         Kill(request, kShutDown);
         break;
-      case Request::Phase::kRecording:  // See StartRun.
+      case Request::Phase::kRecording:  // StartRun will see killing_, and will not start the run.
       case Request::Phase::kStoring:
       case Request::Phase::kReturning:
         break;

@@ -1,8 +1,18 @@
 // The at-most-once logic of function calls, as a state machine.
 //
-// Inputs: calls, cancellations, answers of the store, events of runs, and time. Outputs: store operations,
-// runs to start and to kill, and replies. The driver (services/rpc/server/driver) executes them; the
-// simulator (tests/rpc_sim) runs the same code. Pure: no threads, clock, files or randomness.
+// Inputs: calls, cancellations, responses of the store, events of runs, and time. Outputs: store operations,
+// runs to start and to kill, and replies. The driver (services/rpc/server/driver) executes the outputs; the
+// simulator (tests/rpc_sim) runs the same engine. Pure: no threads, clock, files or randomness.
+//
+// Terms:
+// - A caller is one waiting RPC. A request is the engine's state for one request id, shared by all its
+//   callers.
+// - A run is one execution of a function. It occupies one of the function's concurrency slots.
+// - A record is the entry for a request id in the request store. Its owner is the server process that runs
+//   the call.
+// - A request id is spent once it has a record. If the run never starts, the engine can return the id: it
+//   deletes the record, so that a retry may run the function.
+// - A place is a call's position in the queue for slots. It is kept briefly for a retry if all callers leave.
 //
 // The steps of a call:
 //
@@ -15,10 +25,10 @@
 // records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low Latency", SOSP
 // 2015).
 //
-// Calls get their slots in the order of their first arrival (engine_queue.cc). If a run does not start, the
-// engine deletes the record that it has created, which returns the id to the caller (EndUnstartedRun).
+// Calls get their slots in the order of their first arrival (engine_queue.cc). EndUnstartedRun decides
+// whether the id of a run that did not start is returned.
 //
-// Not thread-safe. Every input may add to the output. Take it after one input or several.
+// Not thread-safe. Every input may add to the output, which the driver may take after one input or several.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_ENGINE_H_
 #define LAMPPOST_SERVICES_RPC_CORE_ENGINE_H_
 
@@ -48,17 +58,17 @@
 namespace lamppost::rpc {
 
 struct EngineOptions {
-  Origin origin;                                   // The origin in timestamps of starts and ends.
-  std::string request_store_id;                    // RequestStore::id.
-  size_t requests_max = 10'000;                    // Concurrent requests.
-  size_t callers_per_request_max = 64;             // Callers of one request.
-  uint64_t params_bytes_max = uint64_t{64} << 20;  // Of all requests in progress.
-  size_t result_bytes_max = size_t{4} << 20;       // For all functions; the store's limit.
-  uint64_t owner_poll_ms = 50;                     // The first interval for checking a run on another server
-  uint64_t owner_poll_max_ms = 500;                // and the longest interval.
+  Origin origin;                        // This server's identity in the timestamps of a run's start and end.
+  std::string request_store_id;         // RequestStore::id.
+  size_t requests_max = 10'000;         // Concurrent requests.
+  size_t callers_per_request_max = 64;  // Callers of one request.
+  uint64_t params_bytes_max = uint64_t{64} << 20;  // Total size of the params of all requests in progress.
+  size_t result_bytes_max = size_t{4} << 20;       // The store's limit, which caps that of each function.
+  uint64_t owner_poll_ms = 50;                     // First interval for polling a run on another server.
+  uint64_t owner_poll_max_ms = 500;                // The interval doubles up to this limit.
   uint64_t store_retry_ms = 100;                   // Delay after an error of the store.
   uint64_t store_retry_max_ms = 2000;
-  uint64_t store_wait_ms = 5000;  // After errors for this long, callers get an error.
+  uint64_t store_wait_ms = 5000;  // If the store fails for this long, callers get an error.
   // How long a queued call without callers keeps its place. Our clients retry within 2.5 s.
   uint64_t place_kept_ms = 3000;
   SweeperOptions sweeper;
@@ -66,8 +76,8 @@ struct EngineOptions {
 
 class Engine {
  public:
-  // The clock must outlive the engine, which reserves counters itself through the store. `owner` is
-  // RequestStore::owner(). All registries contain valid functions only.
+  // `clock` must outlive the engine, which makes the clock's reservations through the store. `owner` is
+  // RequestStore::owner(). The registry, like any later one, must contain only valid functions.
   Engine(EngineOptions options, LamportClock* clock, std::string owner,
          std::shared_ptr<const Registry> registry);
   ~Engine();
@@ -87,13 +97,15 @@ class Engine {
   //                        STORAGE_FAILED: the function may have run, but the store fails or is full
   //   DATA_LOSS            DATA_CORRUPT: the record is unreadable
   void Call(CallerId caller, CallInput input, const Times& now);
-  // Returns the state of a request id in one LookReply. Errors: NOT_FOUND (REQUEST_ID_UNKNOWN), and as above
-  // REQUEST_ID_EXPIRED, REQUEST_STORE_UNAVAILABLE, REQUEST_STORE_FULL, DATA_CORRUPT.
+  // Looks up the state of a request id, for GetCall. The caller gets one LookReply. Errors: NOT_FOUND
+  // (REQUEST_ID_UNKNOWN), and, as for Call, REQUEST_ID_EXPIRED, REQUEST_STORE_UNAVAILABLE, REQUEST_STORE_FULL
+  // and DATA_CORRUPT.
   void Look(CallerId caller, const RequestId& id, const Times& now);
   // The caller has disconnected and gets no reply. A queued call without callers does not start. It keeps its
   // place for place_kept_ms, and the calls behind it wait.
   void Leave(CallerId caller, const Times& now);
-  // Report attempts that an injected fault delays or rejects before Call. Both change only the call log.
+  // Record in the call log that an injected fault has delayed (LogHeld) or rejected (LogTurnedAway) an
+  // attempt before it reached Call. They have no other effect.
   void LogHeld(CallerId caller, const CallInput& input, uint64_t wall_ms);
   void LogTurnedAway(CallerId caller, const absl::Status& reason, uint64_t wall_ms);
 
@@ -102,29 +114,33 @@ class Engine {
   void Finished(RunId run, RunResult result, const Times& now);
   // Processes timers. Call it at NextTickMs or shortly after.
   void Tick(const Times& now);
-  // On the clock of Times::steady_ms.
+  // Returns when Tick is due next, on the clock of Times::steady_ms.
   uint64_t NextTickMs() const;
 
-  // Runs in progress are not affected.
+  // Replaces the set of functions. Runs in progress are not affected.
   void SetRegistry(std::shared_ptr<const Registry> registry) { registry_ = std::move(registry); }
   const std::shared_ptr<const Registry>& registry() const { return registry_; }
-  // Applies to records created from now on.
+  // Sets the owner name that is written into new records (see RequestStore::owner).
   void SetOwner(std::string owner) { owner_ = std::move(owner); }
-  // Makes sure that the clock can soon observe this counter (LamportClock::Observe).
+  // Asks the store to reserve clock counters beyond `counter`, so that LamportClock::Observe(counter)
+  // succeeds once the store has responded.
   void Reserve(uint64_t counter);
 
-  // Rejects new calls, retries and queued calls, and keeps no places. Calls that have a slot continue.
+  // Begins a shutdown: rejects new calls, retries and queued calls, and drops the places kept for retries.
+  // Calls that already have a slot continue.
   void Drain(const Times& now);
   // Kills all runs. Idempotent ones are left for a retry after the next start; the outcome of the others
   // becomes unknown (SHUT_DOWN). Call Drain first. The engine is idle once the resulting outputs have been
   // executed.
   void KillAll(const Times& now);
-  // Adds the reports of all runs to the output that still lack one. Call it before the engine is given up.
+  // Adds a RunReport to the output for each run that has not been reported yet. Call it before destroying the
+  // engine.
   void ReportRemainingRuns();
   // True if there are no callers, no kept places, no runs and no pending store operations.
   bool IsIdle() const;
 
-  // The number of runs of the function, or of calls that wait for a slot or keep their places.
+  // Running returns the number of the function's occupied slots. Waiting returns the number of its calls that
+  // wait for a slot or keep a place for a retry.
   size_t Running(absl::string_view function) const;
   size_t Waiting(absl::string_view function) const;
 
@@ -146,8 +162,8 @@ class Engine {
     Purpose purpose = Purpose::kRequest;
     RequestId id;              // For kRequest, kLook and kUnfinished.
     CallerId caller = 0;       // For kLook; 0 once the caller has left.
-    Record record;             // For kLook and kUnfinished: the record that was found
-    uint64_t revision = 0;     // and its revision.
+    Record record;             // For kLook and kUnfinished: the record that was found.
+    uint64_t revision = 0;     // The revision of `record`.
     uint64_t clock_limit = 0;  // For kReserve.
     StoreOperation operation;  // For kRequest: repeated if the store fails.
   };
@@ -240,18 +256,19 @@ class Engine {
   std::map<RunId, Request*> runs_;
   std::map<uint64_t, Pending> pending_;  // Operations in progress, by number.
   std::set<std::pair<uint64_t, RequestId>> timers_;
-  std::set<std::string> changed_queues_;  // The functions for GrantSlots.
+  std::set<std::string> changed_queues_;  // The functions whose queues GrantSlots must examine.
   EngineCounts counts_;
   CallLog call_log_;
   uint64_t params_bytes_ = 0;
   uint64_t next_operation_number_ = 1;
   RunId next_run_ = 1;
-  uint64_t wanted_clock_limit_ = 0;  // The requested clock limit; 0: the default.
+  uint64_t wanted_clock_limit_ = 0;  // A limit requested while another reservation was pending, or 0.
   bool reserving_ = false;
-  bool store_fails_ = false;  // According to the store's latest answer.
+  // The latest store operation failed, and not because the store is full or a record is corrupt.
+  bool store_fails_ = false;
   absl::Status store_room_;
   bool checking_room_ = false;
-  uint64_t store_probe_at_ms_ = 0;  // While the store fails or is full: when to try again.
+  uint64_t store_probe_at_ms_ = 0;  // While the store fails or is full: when to probe it again.
   bool draining_ = false;
   bool killing_ = false;
   EngineOutput output_;

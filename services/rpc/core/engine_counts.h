@@ -22,7 +22,8 @@ class EngineCounts {
     uint64_t run_ms = 0;    // Total duration of completed runs.
   };
 
-  // Functions come and go with their manifests. Beyond this number of names, the rest counts as "other".
+  // Reloading manifests can add function names without bound. Beyond this many names, further functions are
+  // counted together as "other".
   static constexpr size_t kFunctionsMax = 1000;
 
   void Started(const std::string& function) { ++Of(function)->started; }
@@ -46,7 +47,7 @@ class EngineCounts {
 
   uint64_t joined = 0;       // Calls that joined a request in progress on this server.
   uint64_t found = 0;        // Calls with an id that was already recorded, here or on another server.
-  uint64_t replayed = 0;     // Answers marked as replayed.
+  uint64_t replayed = 0;     // Replies that were marked as replayed.
   uint64_t interrupted = 0;  // Idempotent runs that a shutdown has interrupted. A retry repeats them.
 
  private:
@@ -59,15 +60,15 @@ class EngineCounts {
   std::map<std::string, Function> functions_;
 };
 
-// Present load and its limits.
+// The current load and its limits.
 struct EngineLoad {
   size_t requests = 0;  // In progress.
   size_t requests_max = 0;
   uint64_t params_bytes = 0;
   uint64_t params_bytes_max = 0;
-  size_t records = 0;  // Stored records, as of the sweeper's latest round plus newer ones.
+  size_t records = 0;  // Stored records: the count of the sweeper's latest scan, plus those created since.
   size_t records_max = 0;
-  size_t marks = 0;  // Marks of expired ids without a creation time.
+  size_t marks = 0;  // Marks: records that only say that an id without a creation time has expired.
   size_t marks_max = 0;
 };
 

@@ -1,4 +1,4 @@
-// The engine's lookups: it answers Look, and expires the old records that the sweeper finds.
+// The engine's lookups: the implementation of Look, and the expiry of the old records that the sweeper finds.
 #include <optional>
 #include <string>
 #include <utility>
@@ -44,7 +44,7 @@ void Engine::Look(CallerId caller, const RequestId& id, const Times&) {
                                                    it->second->phase == Request::Phase::kStoring);
   if (runs_here) {
     CallInfo info;
-    info.state = CallInfo::State::kRunning;  // Until the outcome is durable.
+    info.state = CallInfo::State::kRunning;  // Reported as running until the outcome is durable.
     info.method = it->second->input.method;
     info.progress = it->second->progress;
     return ReplyToLook(caller, std::move(info));
@@ -70,7 +70,7 @@ void Engine::ReplyToLook(CallerId caller, absl::StatusOr<CallInfo> reply) {
   output_.look_replies.push_back({caller, std::move(reply)});
 }
 
-// A lookup takes up to three operations. `pending` tells which one the store has answered:
+// A lookup takes up to three store operations. The fields of `pending` tell which one has completed:
 //
 // | revision | record  | operation     | next step                                                   |
 // | 0        |         | GetRecord     | LookAtRecord, or explain why there is no record             |
@@ -136,7 +136,7 @@ void Engine::Sweep(const Times& now) {
 void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   if (!answer.status.ok()) return sweeper_.PageFailed(now.steady_ms);
   Sweeper::Page page = sweeper_.TakePage(answer.records, now.steady_ms, now.wall_ms);
-  // Operations that fail are repeated in the next round.
+  // Failed operations are not retried here. The sweeper's next scan finds the same records again.
   for (StoreOperation& operation : page.operations) SubmitUntracked(std::move(operation));
   for (const StoredRecord& stored : page.running) EndIfStray(stored);
   for (const StoredRecord& stored : page.unfinished) {
@@ -151,9 +151,10 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   }
 }
 
-// Suppose that this server's CreateRecord times out, and reaches the store after the id has been returned.
-// The record then names a live owner that runs nothing, and other servers would wait for it for ever. So the
-// owner gives it an outcome. If the page is merely out of date, the compare-and-swap fails.
+// Gives a stray record the outcome "unknown". A record becomes stray if this server's CreateRecord times out,
+// but takes effect later, after the engine has dropped the request. The record then names a live owner that
+// runs nothing, so other servers would wait for it forever. If the sweeper has merely read an outdated
+// version of the record, the compare-and-swap fails.
 void Engine::EndIfStray(const StoredRecord& stored) {
   if (killing_ || requests_.contains(stored.id)) return;
   absl::StatusOr<Record> record = DecodeRecord(stored.value);

@@ -1,4 +1,5 @@
-// The engine while its store fails or is full. It repeats its operations, but lets no caller wait for that.
+// How the engine behaves while its store fails or is full. The engine retries its store operations
+// indefinitely, but limits how long callers wait for them.
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,7 +14,8 @@
 
 namespace lamppost::rpc {
 
-// A full store still answers reads and some writes, so only CheckRoom shows that it has room again.
+// Updates the store's health from the status of an operation. A full store still serves reads and some
+// writes, so a success does not clear store_room_. Only a successful CheckRoom does.
 void Engine::NoteStoreHealth(const absl::Status& status, const Times& now) {
   const bool is_full = absl::IsResourceExhausted(status);
   if (is_full) store_room_ = status;
@@ -40,15 +42,15 @@ void Engine::ProbeStore(const Times& now) {
   Submit(CheckRoom{}, std::move(pending));
 }
 
-// The request's operation has failed. Its callers wait for store_wait_ms, or not at all if the store is full.
-// A request that may have changed the store then continues without them:
+// Called when a store operation of the request has failed. The callers get an error after store_wait_ms, or
+// immediately if the store is full. A request that may have changed the store then continues without callers:
 //
-// | phase                   | the callers learn | the request                                            |
-// | kLooking                | nothing has run   | keeps only its place                                   |
-// | kRunningElsewhere       | it may have run   | keeps only its place                                   |
-// | kRecording, a new id    | nothing has run   | returns the id, unless a caller waits again (StartRun) |
-// | kRecording, a takeover  | it may have run   | runs                                                   |
-// | kStoring, kReturning    | it may have run   | completes                                              |
+// | phase                  | the callers are told | the request then                                   |
+// | kLooking               | nothing has run      | only keeps its place in the queue                  |
+// | kRunningElsewhere      | it may have run      | only keeps its place in the queue                  |
+// | kRecording, a new id   | nothing has run      | deletes its record unless a retry waits (StartRun) |
+// | kRecording, a takeover | it may have run      | runs the function                                  |
+// | kStoring, kReturning   | it may have run      | completes its store operation                      |
 void Engine::LimitWaitForStore(Request* request, const Times& now) {
   if (!request->failing_since_ms) request->failing_since_ms = now.steady_ms;
   if (store_fails_ && now.steady_ms < *request->failing_since_ms + options_.store_wait_ms) return;
@@ -61,7 +63,8 @@ void Engine::LimitWaitForStore(Request* request, const Times& now) {
   }
   for (const CallerId caller : std::exchange(request->callers, {})) ReplyTo(caller, reply);
   if (is_new) request->refusal = refusal;
-  // The request holds a slot or a place, so the calls behind it would wait for the store, too.
+  // The request holds a slot or a place in the queue until the store recovers. Reject the calls that are
+  // queued behind it, which would otherwise wait just as long.
   if (phase != Request::Phase::kStoring) RejectWaiting(request->input.method, refusal, now);
 }
 

@@ -56,7 +56,8 @@ TEST_F(EngineOutageTest, AFullStoreRejectsNewCallsButReplaysOutcomesUntilItHasRo
 TEST_F(EngineOutageTest, ARejectedCallNeitherStartsLaterNorSpendsItsId) {
   const CallerId first = server_.Call(Job(1), "serial");
   const CallerId queued = server_.Call(Job(2), "serial");
-  server_.Step(testing::EngineServer::AnswerIs::kLost);  // The record exists.
+  // The record is created, but the engine gets an error.
+  server_.Step(testing::EngineServer::AnswerIs::kLost);
   server_.Step();
   server_.FailWrites(unreachable_);
   server_.Pass(options_.store_wait_ms - 100);
@@ -102,7 +103,8 @@ TEST_F(EngineOutageTest, DoesNotWaitForAnotherServerThatCannotStoreItsOutcome) {
   EXPECT_EQ(AnswerOf(other, caller), "STORAGE_FAILED");
 }
 
-// A replay needs counters above those of the record, which a full store cannot reserve.
+// To replay an outcome, the server must reserve clock counters above those in the record. A full store cannot
+// store that reservation.
 TEST_F(EngineOutageTest, DoesNotWaitForCountersFromAFullStore) {
   testing::EngineServer other(&table_, "T");
   other.Call(Job(1), "once");

@@ -1,7 +1,7 @@
 // The engine's queues: the calls of a function get their slots in the order of their first arrival.
 //
-// A call enters the queue before the store is asked about it, so the order of the store's answers does not
-// matter. A free slot goes to the first call of the queue, or to no call at all:
+// A call enters the queue before its record is looked up, so the order of the store's responses does not
+// matter. A free slot goes to the first call of the queue, or stays free:
 //
 // | phase of the first call | gets the slot | because                                                 |
 // | kLooking                | yes           | the creation of its record replaces the lookup          |
@@ -9,7 +9,8 @@
 // | kRunningElsewhere       | not yet       | it takes the run over only if the owner is dead         |
 // | kReturning, kVacant     | not yet       | no caller waits for a run, but a retry may soon arrive  |
 //
-// During a shutdown, no call gets a slot. Its run could be killed halfway, which spends its id.
+// During a shutdown, no call gets a slot. A new run could be killed halfway, and its request id could then
+// not be used again.
 #include <optional>
 #include <string>
 
@@ -24,16 +25,17 @@
 
 namespace lamppost::rpc {
 
-// Usually takes one operation: if a slot is free, creates the record at once, and an existing record is
-// returned as a conflict. Without a free slot, the store must be queried first, because a recorded call may
-// neither wait nor be rejected.
+// Starts processing a new request. If a slot is free, one store operation is enough: CreateRecord, which
+// returns an existing record as a conflict. Otherwise the engine first reads the record, because a call whose
+// outcome is already stored must be neither queued nor rejected.
 void Engine::Admit(Request* request, const Times& now) {
   if (request->rejection.ok()) Enqueue(request);
   GrantSlots(now);
   if (request->phase == Request::Phase::kLooking) SubmitFor(request, GetRecord{request->id()});
 }
 
-// The store has no record, or one to take over. May erase the request.
+// Makes the request wait for a slot. Called when the store has no record of the id, or has a record that this
+// server may take over. May erase the request.
 void Engine::AwaitSlot(Request* request, const Times& now) {
   Enqueue(request);
   if (request->callers.empty()) return RejectAndKeepPlace(request, AllCallersLeft(), now);
@@ -74,7 +76,8 @@ void Engine::ReleaseSlot(Request* request) {
   changed_queues_.insert(request->input.method);
 }
 
-// Ends every input that may have changed a queue or freed a slot. Erases no request.
+// Gives free slots to the first calls of the queues that have changed. Must be called at the end of every
+// input that may have changed a queue or freed a slot. Erases no request.
 void Engine::GrantSlots(const Times& now) {
   if (draining_) changed_queues_.clear();
   while (!changed_queues_.empty()) {

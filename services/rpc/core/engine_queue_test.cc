@@ -1,4 +1,4 @@
-// Tests of the order of calls, of the return of unused ids, and of the reports of runs.
+// Tests of the order of calls, of ids that stay usable because their run did not start, and of run reports.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -26,7 +26,7 @@ class EngineQueueTest : public ::testing::Test {
     server->Settle();
     return caller;
   }
-  // Returns the reason of the refusal, or else of the outcome.
+  // Returns the reason with which the call was rejected, or else the reason in its stored outcome.
   static std::string AnswerOf(const testing::EngineServer& server, CallerId caller) {
     if (!server.HasReply(caller)) return "no reply";
     const absl::StatusOr<CallReply>& reply = server.ReplyOf(caller);
@@ -237,7 +237,7 @@ using EngineReportTest = EngineQueueTest;
 TEST_F(EngineReportTest, ReportsEachRunOnceWhateverHappensToItsOutcome) {
   Deploy(&server_, 1);
   RunAll(&server_);
-  Deploy(&server_, 1);  // A replay is no run.
+  Deploy(&server_, 1);  // A replay does not count as a run.
 
   server_.Call(Version(2), "killable");
   server_.Settle();

@@ -63,13 +63,14 @@ void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
   request->has_taken_over = request->revision != 0;
   request->revision = revision;
   if (killing_) {
-    // The run has not started and never will. Deletes the record, so that another server can run it. A record
-    // that was taken over stays, because its run had already started once.
+    // The server is shutting down, so the run will not start. Delete a new record, so that another server can
+    // run the call. Keep a record that was taken over, because an earlier run of the call did start.
     ReleaseSlot(request);
     return request->has_taken_over ? Reject(request, ShuttingDown()) : ReturnId(request, ShuttingDown());
   }
   if (!request->refusal.ok() && request->callers.empty() && !request->has_taken_over) {
-    // Its callers have learned that nothing has run, possibly hours ago.
+    // During a store outage, possibly hours ago, the callers were told that nothing has run. Nobody has
+    // retried since, so the function must not start now.
     ReleaseSlot(request);
     return ReturnId(request, request->refusal);
   }
@@ -86,7 +87,8 @@ void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
   run.run = request->run;
   run.id = request->id();
   run.id_text = request->input.id_text;
-  // Copied, because another server may take the run over and this one take it back.
+  // The params are copied, because the request may need them for a second run: another server may take the
+  // record over, and this server may then take it back.
   run.params = request->input.params;
   run.time_limit_ms = spec.time_limit_ms;
   run.result_bytes_max = std::min(spec.result_bytes_max, options_.result_bytes_max);
@@ -120,7 +122,8 @@ void Engine::Finished(RunId run, RunResult result, const Times& now) {
   request->report->elapsed_ms = outcome.elapsed_ms;
   if (request->record.repeat == Repeat::kIdempotent &&
       (shut_down || (is_unstarted && killing_ && request->has_taken_over))) {
-    // Keeps the record, so that a retry after the next start takes it over.
+    // The shutdown has interrupted an idempotent run. Leave the record without an outcome, so that a retry
+    // after the restart takes it over.
     ++counts_.interrupted;
     request->report->outcome = reasons::kRunInterrupted;
     Reject(request, RunInterrupted());
@@ -136,7 +139,8 @@ void Engine::Finished(RunId run, RunResult result, const Times& now) {
   GrantSlots(now);
 }
 
-// The program has certainly not started. The first matching row applies:
+// Handles a run whose program has certainly not started. The id is either returned, so that a retry can run,
+// or stays spent, with a stored error. The first matching row applies:
 //
 // | the record was                 | the id      | because                                               |
 // | taken over                     | stays spent | the interrupted run may have had an effect            |
@@ -206,8 +210,8 @@ void Engine::Kill(Request* request, absl::string_view reason) {
   output_.kills.push_back({request->function, request->run});
 }
 
-// The timer of a running request enforces its limits, and that of a vacant request ends it. Any other timer
-// delays a store operation.
+// Handles the request's timer. In kRunning, the timer enforces the time limit and abandon_at_ms. In kVacant,
+// it ends the wait for a retry. In any other phase, it submits a delayed store operation.
 void Engine::HandleTimer(Request* request, const Times& now) {
   if (request->phase == Request::Phase::kVacant) return Erase(request);
   if (request->phase != Request::Phase::kRunning) {
@@ -216,7 +220,8 @@ void Engine::HandleTimer(Request* request, const Times& now) {
     request->next_operation.reset();
     return SubmitFor(request, std::move(operation));
   }
-  // A stopping server rejects retries, so a caller that still waits cannot return to the run.
+  // A draining server rejects retries, so a caller whose attempt has timed out cannot rejoin the run. Do not
+  // kill the run as abandoned in that case.
   if (draining_) request->abandon_at_ms.reset();
   if (now.steady_ms >= request->started_ms + request->function->spec.time_limit_ms) {
     Kill(request, reasons::kTimeLimit);
@@ -243,8 +248,8 @@ void Engine::ClearTimer(Request* request) {
   request->timer_ms = 0;
 }
 
-// If the store has not answered for so long that the reservation is used up, repeats the last counter instead
-// of failing the call.
+// If the store has been unavailable for so long that the clock's reserved counters are used up, this repeats
+// the last counter instead of failing the call.
 Timestamp Engine::NextTimestamp() {
   return {clock_->OwnerTick().value_or(clock_->now()), options_.origin};
 }

@@ -1,4 +1,4 @@
-// The engine and its store: handles answers about records.
+// The engine's store operations: submits them, and handles the store's responses about records.
 #include <algorithm>
 #include <cstdint>
 #include <utility>
@@ -23,7 +23,7 @@ uint64_t Engine::Submit(StoreOperation operation, Pending pending) {
   return number;
 }
 
-// Submits an operation whose answer does not matter.
+// Submits an operation whose result is ignored.
 void Engine::SubmitUntracked(StoreOperation operation) {
   Pending pending;
   pending.purpose = Pending::Purpose::kUntracked;
@@ -40,15 +40,15 @@ void Engine::SubmitFor(Request* request, StoreOperation operation) {
   request->operation = Submit(std::move(operation), std::move(pending));
 }
 
-// Ignores the answer to the request's operation, and cancels its timer.
+// Makes the engine ignore the result of the request's pending operation, and cancels the request's timer.
 void Engine::DropOperation(Request* request) {
   pending_.erase(std::exchange(request->operation, 0));
   request->next_operation.reset();
   ClearTimer(request);
 }
 
-// It is unknown whether the operation has taken effect, so it is repeated until the store answers, however
-// long that takes.
+// Retries a failed operation with exponential backoff. The operation may or may not have taken effect, so the
+// engine retries until the store responds, however long that takes.
 void Engine::RetryLater(Request* request, StoreOperation operation, const Times& now) {
   request->backoff_ms =
       std::clamp(request->backoff_ms * 2, options_.store_retry_ms, options_.store_retry_max_ms);
@@ -62,7 +62,7 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
   call_log_.SetTime(now.wall_ms);
   const auto it = pending_.find(answer.number);
   NoteStoreHealth(answer.status, now);
-  if (it == pending_.end()) return;  // Its caller has left.
+  if (it == pending_.end()) return;  // DropOperation has discarded the operation.
   Pending pending = std::move(it->second);
   pending_.erase(it);
   switch (pending.purpose) {
@@ -113,9 +113,9 @@ void Engine::RejectDamaged(Request* request, const absl::Status& status, const T
   GrantSlots(now);
 }
 
-// A record is a message from the server that wrote it, so replies about it need a greater counter. Returns
-// false if counters must be reserved first. The reservation is then in progress, and the operation, which has
-// changed nothing, must be repeated after it.
+// Advances the Lamport clock past the timestamps in the returned record, as for a message from the server
+// that wrote it. Returns false if the clock must reserve counters first. In that case this function starts
+// the reservation, and the caller must repeat the operation, which has changed nothing.
 bool Engine::ObserveRecord(const StoreAnswer& answer) {
   if (!answer.record) return true;
   const absl::StatusOr<Record> record = DecodeRecord(answer.record->value);
@@ -166,7 +166,8 @@ void Engine::RequestAnswered(Request* request, const StoreAnswer& answer, const 
   AdmitUnrecorded(request, now);
 }
 
-// There is no record, and no operation is in progress. The call is rejected, starts, or waits for a slot.
+// Continues a request for which the store has no record: rejects the call, or queues it for a slot. REQUIRES:
+// the request has no pending store operation.
 void Engine::AdmitUnrecorded(Request* request, const Times& now) {
   request->revision = 0;
   if (!request->callers.empty()) request->first_caller = request->callers.front();
@@ -191,7 +192,7 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
     return Reject(request, RequestIdExpired("its record has been deleted"));
   }
   if (record->fingerprint != request->fingerprint) return Reject(request, RequestIdReused());
-  // Does not count a record again when it is polled, nor the record of a run on this server.
+  // Count only the first discovery of a record: not the later polls, and not a record that this server wrote.
   const bool is_new =
       request->phase == Request::Phase::kLooking || request->phase == Request::Phase::kRecording;
   if (is_new) ++counts_.found;
@@ -206,8 +207,8 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
   SubmitFor(request, FindOwner{request->record.owner});
 }
 
-// The record has no outcome. A run may be repeated only if the function was idempotent when the run began,
-// and still is.
+// Continues a request whose record has no outcome, now that FindOwner has returned. A run may be repeated
+// only if the function was idempotent when the run began, and still is.
 //
 // | owner | may be repeated | next step                                                          |
 // | alive | either          | read the record again later, unless the store is full              |
@@ -229,7 +230,7 @@ void Engine::OwnerChecked(Request* request, bool is_alive, const Times& now) {
   AwaitSlot(request, now);
 }
 
-// The store has answered the attempt to create or take over the record. Only the first two rows start a run:
+// Handles the result of creating the record or taking it over. Only the first two rows start a run:
 //
 // | verdict  | record in the store | meaning                                                             |
 // | done     |                     | the record of this run is durable                                   |
@@ -250,7 +251,7 @@ void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, cons
     }
   }
   ReleaseSlot(request);
-  Enqueue(request);  // It may need the slot again, to take the record over.
+  Enqueue(request);  // The request may need a slot again, to take the record over.
   if (answer.record) {
     RecordFound(request, *answer.record, now);
   } else if (answer.verdict == StoreAnswer::Verdict::kExpired) {
@@ -260,7 +261,7 @@ void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, cons
   }
 }
 
-// The store has answered the attempt to store the outcome:
+// Handles the result of storing the outcome:
 //
 // | verdict  | record in the store | ran here | meaning                                                    |
 // | done     |                     | either   | the outcome is durable                                     |
@@ -285,9 +286,9 @@ void Engine::StoringAnswered(Request* request, const StoreAnswer& answer, const 
   RecordFound(request, *answer.record, now);
 }
 
-// Deletes the record, without raising an expiry bound. The request returns to its place in the queue, so that
-// later calls do not overtake its retry.
-// REQUIRES: the request has created the record and released its slot, and its run has not started.
+// Returns the id to the caller as unused: deletes the record, without raising an expiry bound. The request
+// goes back to its place in the queue, so that later calls do not overtake its retry. REQUIRES: the request
+// has created the record and released its slot, and its run has not started.
 void Engine::ReturnId(Request* request, absl::Status reply) {
   request->phase = Request::Phase::kReturning;
   request->not_started = std::move(reply);
@@ -296,8 +297,9 @@ void Engine::ReturnId(Request* request, absl::Status reply) {
   SubmitFor(request, ExpireRecords{0, {{request->id(), request->revision}}});
 }
 
-// The deletion has no effect if another server has considered this one dead, and has changed the record. So
-// the id counts as unused only if a read after the deletion finds no record.
+// Handles the two operations of ReturnId: the deletion, and then a read. The deletion has no effect if
+// another server has considered this server dead and changed the record. So the id is treated as unused only
+// if the read finds no record.
 void Engine::ReturningAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
   if (std::exchange(request->revision, 0) != 0) return SubmitFor(request, GetRecord{request->id()});
   if (answer.record) return RecordFound(request, *answer.record, now);
@@ -308,7 +310,7 @@ void Engine::ReturningAnswered(Request* request, const StoreAnswer& answer, cons
   RejectAndKeepPlace(request, request->not_started, now);
 }
 
-// The outcome in the store is this server's.
+// Replies with the outcome, after the store has confirmed that it holds the outcome that this server wrote.
 void Engine::ReplyStored(Request* request) {
   if (request->report) request->report->is_stored = true;
   counts_.Ended(request->record.method, request->record.outcome);

@@ -103,7 +103,7 @@ TEST(EngineFleetTest, RunsACallIfItsFormerOwnerNeverStartedIt) {
   first.Collect();
   first.engine()->Drain(*first.now());
   first.engine()->KillAll(*first.now());
-  first.Step();            // Creates the record, which is now to be removed.
+  first.Step();            // Creates the record. The stopping engine then submits its deletion.
   table.RemoveOwner("S");  // The server's lease expires.
   EngineServer second(&table, "T");
   const CallerId caller = second.Call(kId, "once");

@@ -1,7 +1,9 @@
 // The expiry bounds of a request store.
 //
-// Each day has its own expiry bound, a time in the ids of version 7. An id at or below the bound of its day
-// is expired for ever, whatever the clocks say. So ids from a wrong clock only affect their own days.
+// A request id that is a UUID of version 7 contains its creation time. For each day, the store keeps an
+// expiry bound: an id created on that day, at or before the bound, is expired forever, whatever the clocks
+// say. The bounds are per day so that an id from a clock that is far ahead does not expire the ids of all
+// earlier days.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_EXPIRY_BOUNDS_H_
 #define LAMPPOST_SERVICES_RPC_CORE_EXPIRY_BOUNDS_H_
 

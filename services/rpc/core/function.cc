@@ -18,7 +18,7 @@ RunResult MakeResult(const Json& result, size_t result_bytes_max) {
   if (!IsExact(result)) {
     error.reason = reasons::kResultNotExact;
     error.message =
-        "the result contains a whole number beyond 2^53, which would be rounded; return it as text";
+        "the result contains a whole number beyond 2^53, which would be rounded; return it as a string";
     return error;
   }
   std::string text = CanonicalText(result);

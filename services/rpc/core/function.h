@@ -20,16 +20,16 @@ enum class Repeat {
   kIdempotent,  // An interrupted run is repeated.
 };
 
-// What happens to a run without callers.
+// What happens to a run after all its callers have disconnected.
 enum class WhenAbandoned { kFinish, kKill };
 
 struct FunctionSpec {
   std::string name;  // 1 to 64 characters of A-Z a-z 0-9 . _ -
   std::string description;
-  std::string source = "built in";  // Or the file name of the manifest.
+  std::string source = "built in";  // For a function from a manifest: the manifest's file name.
   Repeat repeat = Repeat::kOnce;
   WhenAbandoned when_abandoned = WhenAbandoned::kFinish;
-  uint64_t abandon_grace_ms = 2000;  // How long to wait for a caller to return.
+  uint64_t abandon_grace_ms = 2000;  // With kKill: how long to wait for a retry before the kill.
   uint64_t time_limit_ms = 30'000;
   size_t concurrency_max = 16;
   size_t queue_max = 256;
@@ -50,10 +50,12 @@ inline constexpr size_t kFunctionNameBytesMax = 64;
 inline constexpr size_t kErrorOutputBytesMax = 4096;
 inline constexpr size_t kProgressMessageBytesMax = 256;
 
-// The reason of a run that Runnable::Kill has ended. The engine replaces it with the cause of the kill.
+// The error reason of a run that Runnable::Kill has terminated. The engine replaces it with the cause of the
+// kill.
 inline constexpr char kKilled[] = "KILLED";
-// The reason of a run that has certainly had no effect: `exec` has not succeeded, or no byte was written to a
-// worker. The engine may then return the request id. A function cannot report this reason itself.
+// The error reason of a run that has certainly had no effect: `exec` has not succeeded, or no byte was
+// written to a worker. The engine may then let a retry use the same request id. A function cannot report this
+// reason itself.
 inline constexpr char kNotStarted[] = "not started";
 
 struct Progress {
@@ -75,7 +77,7 @@ struct RunRequest {
   RequestId id;
   std::string id_text;  // As the caller wrote it (CanonicalRequestId). Passed to programs.
   Json params;
-  uint64_t time_limit_ms = 0;  // For information. The engine kills the run.
+  uint64_t time_limit_ms = 0;  // Informational only: the engine enforces the limit.
   size_t result_bytes_max = 0;
 };
 

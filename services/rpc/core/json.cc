@@ -52,7 +52,7 @@ absl::Status NotJsonAt(absl::string_view text, size_t offset, absl::string_view 
                       absl::StrCat("not JSON text at line ", line, ", column ", column, ": ", cause));
 }
 
-// Reads a text for the facts that its parsed value lacks: a syntax error, and the literals of numbers.
+// Scans JSON text for what parsing discards: the details of a syntax error, and the literals of numbers.
 class TextScan final : public nlohmann::json_sax<Json> {
  public:
   // The parameters are those of FindInexactInteger.
@@ -97,7 +97,8 @@ class TextScan final : public nlohmann::json_sax<Json> {
       TakeLargeNumber(token);
     } else {
       inexact_.reset();
-      // "POSITION - CAUSE; last read: TOKEN". The token may be long, and need not be UTF-8.
+      // The library's message is "POSITION - CAUSE; last read: TOKEN". Keep only CAUSE, because the token may
+      // be long or invalid UTF-8.
       cause = error.what();
       cause = cause.substr(0, cause.find("; last read"));
       if (const size_t dash = cause.find(" - "); dash != absl::string_view::npos)

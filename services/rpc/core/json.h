@@ -21,15 +21,17 @@ using Json = nlohmann::json;  // Members are ordered by name.
 // all languages.
 inline constexpr size_t kJsonDepthMax = 30;
 
-// INVALID_ARGUMENT: NOT_JSON (for example if it is not UTF-8, or has a number beyond the range of a double;
-// the message has the line and the column), JSON_TOO_LARGE (above bytes_max), JSON_TOO_DEEP. Safe on any
-// input: checks the depth before it recurses. Rounds large integers; see FindInexactInteger.
+// Parses JSON text. Safe on any input, because it checks the depth before it recurses. Rounds large integers;
+// see FindInexactInteger. Fails with INVALID_ARGUMENT:
+// - NOT_JSON, with line and column; also for invalid UTF-8 or a number beyond the range of a double
+// - JSON_TOO_LARGE: the text exceeds bytes_max
+// - JSON_TOO_DEEP
 absl::StatusOr<Json> ParseJson(absl::string_view text, size_t bytes_max);
 
-// Returns the first integer literal beyond 2^53 that has no fraction or exponent, cut to 40 characters. Check
-// all text from callers and programs with it: in a parsed value, a literal beyond 64 bits looks like 1e25.
-// With `member`, searches only that member of the outermost object. Returns nothing if the text has a syntax
-// error. Safe on any input.
+// Returns the first integer literal beyond 2^53 that has no fraction or exponent, truncated to 40 characters.
+// Use it on all text from callers and programs, because after parsing, an integer beyond 64 bits cannot be
+// told from a float such as 1e25. With `member`, searches only that member of the outermost object. Returns
+// nothing if the text has a syntax error. Safe on any input.
 std::optional<std::string> FindInexactInteger(absl::string_view text, absl::string_view member = {});
 
 // Converts the value to text without spaces, with ordered members, and with integers that a double represents

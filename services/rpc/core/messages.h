@@ -17,13 +17,13 @@
 
 namespace lamppost::rpc {
 
-// The present time on two clocks: a monotonic one for waiting, and Unix time for the age of ids.
+// The current time on two clocks: a monotonic one for waiting, and Unix time for the age of ids.
 struct Times {
   uint64_t steady_ms = 0;
   uint64_t wall_ms = 0;
 };
 
-// Chosen by the driver, once for each waiting call.
+// Identifies one waiting RPC. The driver chooses a new id for each.
 using CallerId = uint64_t;
 
 struct CallInput {
@@ -42,7 +42,7 @@ struct CallReply {
   Replay replay = Replay::kFirst;
 };
 
-// The answer to Look.
+// The result of Engine::Look.
 struct CallInfo {
   enum class State { kQueued, kRunning, kDone, kInterrupted };
 
@@ -56,8 +56,8 @@ struct CallInfo {
 struct RunReport {
   std::string method;
   std::string id_text;
-  std::string outcome = "unknown";  // Or "result", or the reason of the failure.
-  std::string cause;                // Only if the program has not started: why not.
+  std::string outcome = "unknown";  // "result", "unknown", or the reason of the failure.
+  std::string cause;                // If the program did not start: the reason.
   uint64_t elapsed_ms = 0;
   bool is_stored = false;  // The store has confirmed this outcome.
 };

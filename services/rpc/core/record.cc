@@ -26,7 +26,7 @@ namespace {
 
 // Far larger than any outcome.
 constexpr size_t kRecordBytesMax = size_t{64} << 20;
-// Ends the head of a record that has an outcome.
+// Ends the first line (see HeadOf) of a record that has an outcome.
 constexpr char kHeadEnd[] = ",\n";
 
 // [counter, node id, incarnation]. The incarnation is text, because it exceeds the exact integers of many
@@ -70,7 +70,7 @@ class Reader {
   std::optional<int> MaybeInt(const Json& json, const char* name) {
     if (!json.contains(name) || !Expect(json[name].is_number_integer())) return std::nullopt;
     const int number = json[name].get<int>();
-    Expect(json[name] == number);  // It may exceed an int.
+    Expect(json[name] == number);  // Rejects a number that does not fit into an int.
     return number;
   }
   Timestamp Time(const Json& json, const char* name) {

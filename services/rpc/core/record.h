@@ -31,14 +31,14 @@ bool operator==(const Outcome& a, const Outcome& b);
 struct Record {
   enum class State {
     kRunning,  // Recorded before the start. No outcome yet.
-    kDone,     // With its outcome.
+    kDone,     // The run has ended, and the record has its outcome.
     kExpired,  // The id was used and has expired; nothing else is kept.
   };
 
   State state = State::kRunning;
   std::string method;
-  std::string fingerprint;        // Of method and params.
-  std::string owner;              // The server process that runs it (RequestStore::owner).
+  std::string fingerprint;        // A hash of method and params; see Fingerprint.
+  std::string owner;              // The server process that runs the call (RequestStore::owner).
   uint64_t run = 0;               // The number of the run in that process.
   Repeat repeat = Repeat::kOnce;  // As declared when the run began.
   uint64_t first_seen_ms = 0;     // Unix time by the clock of the accepting server.
@@ -51,7 +51,7 @@ std::string Fingerprint(absl::string_view method, absl::string_view params);
 
 // Encodes as JSON, so that people can read the store. The outcome is on a second line.
 std::string Encode(const Record& record);
-// DATA_LOSS (DATA_CORRUPT) unless the text comes from Encode.
+// Parses the output of Encode. Fails with DATA_LOSS (DATA_CORRUPT) for any other text.
 absl::StatusOr<Record> DecodeRecord(absl::string_view text);
 // As DecodeRecord, but needs only HeadOf(text), and leaves the outcome empty.
 absl::StatusOr<Record> DecodeHead(absl::string_view head);

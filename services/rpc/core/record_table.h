@@ -18,7 +18,7 @@ namespace lamppost::rpc {
 
 class RecordTable {
  public:
-  // Never fails. The answer of the second form has the number 0.
+  // Applies the operation, and never fails. The overload without a number returns StoreAnswer::number 0.
   StoreAnswer Apply(const NumberedOperation& operation);
   StoreAnswer Apply(const StoreOperation& operation) { return Apply(NumberedOperation{0, operation}); }
 

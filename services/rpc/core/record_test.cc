@@ -91,7 +91,8 @@ TEST(RecordTest, RejectsTruncatedOrIncompleteRecords) {
   }
 }
 
-// If a damaged record were read as another one, its function could run again or have another outcome.
+// If a corrupt record were decoded as a different valid record, its function could run again or return
+// another outcome.
 TEST(RecordTest, RejectsInvalidFieldValues) {
   Record record = FinishedRecord();
   record.outcome.kind = Outcome::Kind::kError;

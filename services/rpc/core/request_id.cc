@@ -76,7 +76,8 @@ absl::StatusOr<RequestId> ParseRequestId(absl::string_view text) {
     return InvalidId(absl::StrCat("a request id must have 1 to ", kRequestIdBytesMax,
                                   " printable ASCII characters without spaces"));
   }
-  // Programs name files after their id. Such an id would let a caller choose the directory.
+  // Functions may use the request id as a file name, so reject ids that would let a caller choose the
+  // directory.
   if (text.front() == '/' || absl::StrContains(absl::StrCat("/", text, "/"), "/../"))
     return InvalidId("a request id must not begin with / or have .. as a part of a path");
   if (!IsUuid(text)) return UuidForName(text);

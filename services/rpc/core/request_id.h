@@ -1,8 +1,9 @@
 // Request ids: UUIDs (RFC 9562) that clients generate, or names that people choose ("nightly-2026-12-18").
 //
 // A UUID of version 7 begins with its creation time, so the server knows when it expires. For any other id,
-// the server keeps a mark after its expiry. A name is represented by a UUID of version 8 with its SHA-256, so
-// records, stores and comparisons only handle UUIDs. Debian 12's libuuid can create neither version.
+// the server keeps a small permanent record (a "mark") after the expiry. A name is represented by a UUID of
+// version 8 derived from its SHA-256, so records, stores and comparisons only handle UUIDs. The code does not
+// use libuuid, which in Debian 12 can create neither version.
 //
 // Plain values.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_REQUEST_ID_H_

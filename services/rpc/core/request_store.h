@@ -2,8 +2,9 @@
 // several servers can share it. The store also has the expiry bounds of request ids, and knows which servers
 // are alive.
 //
-// The engine produces operations and consumes answers; its driver passes them to a store. Implementations are
-// in services/rpc/storage. One contract suite runs over all of them.
+// The engine produces operations and consumes their results (StoreAnswer); its driver passes them to and from
+// a store. Implementations are in services/rpc/storage, and one contract test suite runs over all of them.
+// The comment of each operation below lists its possible verdicts (StoreAnswer::Verdict).
 #ifndef LAMPPOST_SERVICES_RPC_CORE_REQUEST_STORE_H_
 #define LAMPPOST_SERVICES_RPC_CORE_REQUEST_STORE_H_
 
@@ -46,35 +47,37 @@ struct StoredRecord {
   uint64_t revision = 0;
 };
 
-// kDone with the record, if there is one; kExpired if there is none and the id is expired.
+// Reads a record. Returns kDone, with the record if there is one, or kExpired if there is none and the id is
+// expired.
 struct GetRecord {
   RequestId id;
 };
 
-// Creates a record. kDone with the new revision; kConflict with the existing record; kExpired if there is no
-// record and the id is expired.
+// Creates a record. Returns kDone with the new revision, kConflict with the existing record, or kExpired if
+// there is no record and the id is expired.
 struct CreateRecord {
   RequestId id;
   std::string value;
 };
 
-// Replaces a record that still has this revision. kDone with the new revision; otherwise kConflict with the
-// present record, if there is one.
+// Replaces a record if it still has this revision (compare-and-swap). Returns kDone with the new revision,
+// and otherwise kConflict with the current record, if there is one.
 struct ReplaceRecord {
   RequestId id;
   uint64_t revision = 0;
   std::string value;
 };
 
-// Raises the expiry bound of its day (unless expiry_bound_ms is 0) and deletes the records that still have
-// their revisions. Atomic, so no deleted record can be created again. kDone.
+// Raises the expiry bound of the day that contains expiry_bound_ms (unless that is 0), and deletes each
+// listed record that still has the given revision. Both happen atomically, so a deleted record that the bound
+// covers can never be created again. Returns kDone.
 struct ExpireRecords {
   uint64_t expiry_bound_ms = 0;
   std::vector<std::pair<RequestId, uint64_t>> records;  // At most kExpireRecordsMax.
 };
 
-// Returns records ordered by id, starting after `after`. kDone with `records`, whose values are only the
-// heads; fewer than records_max only at the end.
+// Lists records in the order of their ids, starting after `after`. Returns kDone with `records`, whose values
+// are only the heads (see HeadOf). Only the last page has fewer than records_max records.
 struct ScanRecords {
   std::optional<RequestId> after;
   size_t records_max = 100;
@@ -90,13 +93,14 @@ struct ReserveClock {
   uint64_t limit = 0;
 };
 
-// Changes nothing. kDone if the store has room for new records, otherwise StoreIsFull.
+// Changes nothing. Returns kDone if the store has space for new records, and otherwise fails with
+// StoreIsFull.
 struct CheckRoom {};
 
 using StoreOperation = std::variant<GetRecord, CreateRecord, ReplaceRecord, ExpireRecords, ScanRecords,
                                     FindOwner, ReserveClock, CheckRoom>;
 
-// Whether the operation works without any room in the store.
+// Returns true if the operation only reads, so that it also works while the store is full.
 inline bool IsRead(const StoreOperation& operation) {
   return std::holds_alternative<GetRecord>(operation) || std::holds_alternative<ScanRecords>(operation) ||
          std::holds_alternative<FindOwner>(operation);
@@ -109,7 +113,7 @@ struct NumberedOperation {
   StoreOperation operation;
 };
 
-// The error of a store without room. The message names the cause and the cure.
+// The error of a full store. `message` should name the cause and the fix.
 inline absl::Status StoreIsFull(absl::string_view message) {
   constexpr int64_t kRetryDelayMs = 1000;
   return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kRequestStoreFull, message,
@@ -119,10 +123,10 @@ inline absl::Status StoreIsFull(absl::string_view message) {
 struct StoreAnswer {
   enum class Verdict { kDone, kConflict, kExpired };
 
-  uint64_t number = 0;  // Of the operation.
+  uint64_t number = 0;  // The NumberedOperation::number of the operation.
   // UNAVAILABLE (REQUEST_STORE_UNAVAILABLE): a temporary error; the operation may or may not have taken
   // effect. RESOURCE_EXHAUSTED (StoreIsFull): the same, but reads may still work. DATA_LOSS (DATA_CORRUPT):
-  // the record is damaged, and nothing was changed. Anything else: the store is unusable.
+  // the record is corrupt, and nothing was changed. Anything else: the store is unusable.
   absl::Status status;
   Verdict verdict = Verdict::kDone;
   uint64_t revision = 0;
@@ -131,8 +135,8 @@ struct StoreAnswer {
   bool owner_is_alive = false;
 };
 
-// Operations are atomic, and durable once answered. Each is answered exactly once, in any order. Operations
-// on the same id take effect in the order of Submit.
+// Operations are atomic, and durable once their result is delivered. Each operation gets exactly one result,
+// and results may arrive in any order. Operations on the same id take effect in the order of Submit.
 class RequestStore {
  public:
   // Called on a thread of the store. Must neither block nor call the store.
@@ -142,19 +146,20 @@ class RequestStore {
 
   // Call it first and once, before any Submit. An error explains why the store is unusable.
   virtual absl::Status Start(AnswerFn on_answers) = 0;
-  // Answers all submitted operations, possibly with errors, and stops. No Submit may follow.
+  // Completes all submitted operations, possibly with errors, and stops. No Submit may follow.
   virtual void Stop() = 0;
 
-  // Makes Stop give the reserved counters above `counter` back, so that the next process continues without a
-  // gap. A store may keep them, and must if another server may depend on the reservation. REQUIRES: this
-  // process has not issued a greater counter, and never will.
+  // Asks Stop to release the reserved clock counters above `counter`, so that the next process continues
+  // without a gap. A store may ignore the request, and must ignore it if another server may depend on the
+  // reservation. REQUIRES: this process has not issued a greater counter, and never will.
   virtual void ReleaseClockAtStop(uint64_t counter) {}
 
   // Queues operations. Thread-safe and non-blocking. The caller limits the number of operations in progress.
   virtual void Submit(std::vector<NumberedOperation> operations) = 0;
 
-  // Identifies the records: servers with the same id know each other's calls. It is random, and does not
-  // change after Start. If the records are gone, the store is unusable, and the next Start draws a new id.
+  // Returns the id of the store. Servers with the same id share their records, and so know each other's
+  // calls. The id is random, and does not change after Start. If the records are lost, the store is unusable,
+  // and the next Start generates a new id.
   virtual std::string id() const = 0;
   // The name of this server process for FindOwner, unique among all processes of all servers. The name can
   // change if the store has lost contact with this server. Thread-safe.

@@ -303,7 +303,8 @@ bool MatchesType(const Json& types, const Json& value, std::string* error) {
 }
 
 bool IsMultiple(double number, double factor) {
-  // Most decimal fractions have no exact binary representation.
+  // Allow a rounding error if the factor is not an integer, because most decimal fractions have no exact
+  // binary representation.
   const bool exact = std::trunc(factor) == factor;
   const double tolerance = exact ? 0 : std::numeric_limits<double>::epsilon() * std::abs(number);
   return std::abs(std::remainder(number, factor)) <= tolerance;

@@ -20,9 +20,10 @@ inline constexpr size_t kSchemaExpandedDepthMax = 2 * kJsonDepthMax;
 // Immutable and thread-safe.
 class ParamsSchema {
  public:
-  // INVALID_ARGUMENT (SCHEMA_INVALID), with the position and the reason: an unknown keyword or an invalid
-  // value; an external, missing or recursive reference; more than kSchemaPartsMax subschemas; or a regular
-  // expression. The C++ library's regular expressions can overflow the stack on long texts.
+  // Compiles a schema. Fails with INVALID_ARGUMENT (SCHEMA_INVALID), with the position and the reason, for an
+  // unknown keyword or an invalid value; an external, missing or recursive reference; more than
+  // kSchemaPartsMax subschemas; or a regular expression. Regular expressions are rejected because std::regex
+  // can overflow the stack on long texts.
   static absl::StatusOr<std::shared_ptr<const ParamsSchema>> Compile(Json schema);
 
   // INVALID_ARGUMENT (PARAMS_INVALID) with the first error and its position, such as "params.a: must be a

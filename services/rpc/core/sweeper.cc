@@ -13,7 +13,8 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr uint64_t kScanRetryMs = 1000;
-// The number of checkpoints per retention time. A record may be kept longer by one interval.
+// The number of checkpoints per retention time. A record may outlive its retention time by the interval
+// between two checkpoints.
 constexpr uint64_t kCheckpoints = 8;
 
 // Never 0, which in ExpireRecords means no bound.
@@ -40,8 +41,8 @@ bool Sweeper::IsFromTheFuture(const RequestId& id, uint64_t wall_ms) const {
   return minted_ms && *minted_ms > wall_ms + options_.retention_ms;
 }
 
-// Whether a record is old depends on its time (that of its id, or else of its first call) and on its last
-// change:
+// Whether a record is old depends on its last change (rows) and on its wall-clock time (columns). That time
+// is the creation time of its id, or the time of its first call if the id has none.
 //
 // | last change, by the steady clock   | time is over retention_ms ago | over retention_ms ahead |
 // | at least retention_ms ago          | old                           | old                     |

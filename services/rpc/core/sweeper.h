@@ -1,13 +1,16 @@
-// Expires old requests: scans the store repeatedly, page by page, and decides what to delete. It sees only
-// the heads of the records, so its work does not depend on the size of their outcomes.
+// Expires old requests: scans the store repeatedly, page by page, and decides what to delete. One complete
+// scan is a round. The sweeper sees only the first line of each record (HeadOf), so its work does not depend
+// on the size of the outcomes.
 //
-// Records age by the wall clock, which may be wrong. So a record written since the sweeper's start only
-// counts as old if it has also been unchanged for `retention_ms` on the steady clock, which the sweeper knows
-// from the revisions it has seen. After that time, records from the far future count as old, too, because
-// calls with such ids are rejected anyway.
+// The age of a record is measured by the wall clock, which may be wrong. So a record written after the end of
+// the first round is treated as old only if it has also been unchanged for `retention_ms` on the steady
+// clock. To check that, the sweeper compares the record's revision with those that it saw in earlier rounds.
+// A record that has been unchanged for that long is also treated as old if its time is far in the future,
+// because calls with such ids are rejected anyway.
 //
-// The record of an old id of version 7 is deleted, and the expiry bound of its day rises to the id's time, so
-// the id is rejected for ever. The record of any other old id becomes a permanent mark (State::kExpired).
+// If an old id is a UUID of version 7, its record is deleted, and the expiry bound of its day rises to the
+// id's creation time, so the id is rejected forever. Any other old id has no creation time, so its record is
+// replaced by a mark: a small permanent record that only says that the id has expired (State::kExpired).
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_SWEEPER_H_
@@ -31,7 +34,7 @@ struct SweeperOptions {
   uint64_t retention_ms = uint64_t{24} * 3600 * 1000;  // How long an id is valid after its creation.
   uint64_t page_interval_ms = 100;
   size_t page_records = 100;
-  uint64_t round_interval_ms = 10'000;  // Between two rounds.
+  uint64_t round_interval_ms = 10'000;  // The pause between two complete scans.
   size_t records_max = 1'000'000;       // Beyond it, new requests are rejected.
   size_t marks_max = 10'000'000;        // Beyond it, new ids that are not of version 7 are rejected.
 };
@@ -62,10 +65,11 @@ class Sweeper {
 
   // A record has been created.
   void CountCreated() { ++created_; }
-  // The number of records: as of the latest round plus newer ones.
+  // The number of records: the count of the latest round, plus those created since.
   size_t records() const;
   size_t marks() const;
-  // RESOURCE_EXHAUSTED (REQUEST_STORE_FULL) if the store has no room for the record of this id.
+  // Fails with RESOURCE_EXHAUSTED (REQUEST_STORE_FULL) if records_max or marks_max forbids a record for this
+  // id.
   absl::Status CheckRoom(const RequestId& id) const;
 
   // Returns the operation that expires a record: it deletes the record or leaves a mark.
@@ -76,7 +80,7 @@ class Sweeper {
     size_t records = 0;
     size_t marks = 0;  // For ids that are not of version 7.
   };
-  // All records up to this revision were written by that time.
+  // States that all revisions up to `revision` had been written by the time `steady_ms`.
   struct Checkpoint {
     uint64_t steady_ms = 0;
     uint64_t revision = 0;
@@ -85,13 +89,13 @@ class Sweeper {
   void EndRound(uint64_t steady_ms);
 
   const SweeperOptions options_;
-  std::optional<RequestId> last_scanned_;  // In this round.
+  std::optional<RequestId> last_scanned_;  // The last id that the current round has seen.
   bool scanning_ = false;
   uint64_t next_page_ms_ = 0;
   Count last_round_;
   Count this_round_;
   size_t created_ = 0;                      // Since the end of the latest round.
-  uint64_t newest_revision_ = 0;            // The highest in any page.
+  uint64_t newest_revision_ = 0;            // The highest revision seen so far.
   std::optional<uint64_t> first_revision_;  // newest_revision_ after the first round.
   uint64_t unchanged_revision_ = 0;         // Records up to it have not changed for retention_ms.
   std::deque<Checkpoint> checkpoints_;      // Younger than retention_ms, the oldest first.

@@ -161,7 +161,7 @@ std::vector<BuiltIn> ServerBuiltIns() {
                          .Runs([](FunctionContext& call) -> Result { return call.params(); }));
   builtins.push_back(
       Define(
-          "sleep", "Waits and reports its progress. Ends early if it is cancelled.",
+          "sleep", "Waits and reports its progress. Stops early if it is cancelled.",
           Param<int64_t>{"ms", "The time in milliseconds.", {{"minimum", 0}, {"maximum", kSleepMsMax}}},
           Param<std::optional<std::string>>{"fail", "Fail with this message (SLEPT_BADLY) after the wait."})
           .Idempotent()
@@ -174,7 +174,7 @@ std::vector<BuiltIn> ServerBuiltIns() {
           .Idempotent()
           .TimeLimitMs(kQuickMs)
           .Runs([start = std::chrono::steady_clock::now()](FunctionContext&) { return Uptime(start); }));
-  builtins.push_back(Define("host", "Describes the host: name, kernel, processors, memory and load.")
+  builtins.push_back(Define("host", "Describes the host: name, kernel, CPUs, memory and load.")
                          .Idempotent()
                          .TimeLimitMs(kQuickMs)
                          .Runs(Host));

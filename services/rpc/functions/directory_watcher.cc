@@ -39,7 +39,8 @@ absl::StatusOr<std::unique_ptr<DirectoryWatcher>> DirectoryWatcher::Start(std::s
   }
   watcher->inotify_fd_ = inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
   if (watcher->inotify_fd_ < 0) {
-    Log(LogLevel::kWarn, "cannot watch the functions directory with inotify; changes take up to a second",
+    Log(LogLevel::kWarn,
+        "cannot watch the functions directory with inotify; detecting a change takes up to a second",
         {{"error", std::strerror(errno)}});
   }
   watcher->thread_ = std::thread([raw = watcher.get()] { raw->Loop(); });

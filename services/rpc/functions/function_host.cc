@@ -65,8 +65,8 @@ absl::StatusOr<int> LockPrograms(const std::string& path) {
     }
     if (absl::Now() >= deadline) {
       return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirInUse,
-                       absl::StrCat("programs of the previous server are still running; end the children of "
-                                    "the processes that have ",
+                       absl::StrCat("programs of the previous server are still running; terminate the "
+                                    "children of the processes that have ",
                                     path, " open"));
     }
     absl::SleepFor(absl::Milliseconds(10));

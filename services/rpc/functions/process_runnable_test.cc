@@ -250,7 +250,7 @@ TEST_F(ProcessRunnableTest, LimitsTheProcessorTimeOfAllProcessesTogether) {
   ProgramSpec program = Program("#!/bin/sh\nwhile :; do head -c 10000000 /dev/zero | cksum >&2; done\n");
   program.limits.cpu_s = 1;
   EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})),
-            "CPU_LIMIT: the program exceeded its processor time limit of 1 s; raise cpu_limit in the "
+            "CPU_LIMIT: the program exceeded its CPU time limit of 1 s; raise cpu_limit in the "
             "manifest");
 }
 

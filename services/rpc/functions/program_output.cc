@@ -115,9 +115,9 @@ FunctionError KilledBeforeStartFailure() {
 std::optional<FunctionError> InexactFailure(absl::string_view text) {
   const std::optional<std::string> number = FindInexactInteger(text);
   if (!number) return std::nullopt;
-  return MakeFailure(
-      reasons::kResultNotExact,
-      absl::StrCat("the whole number ", *number, " is beyond 2^53, and would be rounded; return it as text"));
+  return MakeFailure(reasons::kResultNotExact,
+                     absl::StrCat("the whole number ", *number,
+                                  " is beyond 2^53, and would be rounded; return it as a string"));
 }
 
 std::string OwnReason(absl::string_view reason) {
@@ -139,7 +139,7 @@ FunctionError FailureOf(const ProgramEnd& end) {
   }
   if (end.exceeded == ExceededLimit::kCpu) {
     return MakeFailure(reasons::kCpuLimit,
-                       absl::StrCat("the program exceeded its processor time limit of ", end.limits.cpu_s,
+                       absl::StrCat("the program exceeded its CPU time limit of ", end.limits.cpu_s,
                                     " s; raise cpu_limit in the manifest"));
   }
   if (WIFSIGNALED(end.wait_status)) {

@@ -25,7 +25,7 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr size_t kAroundResultBytesMax = 1024;
-constexpr char kNotWritten[] = "the worker ended before it got the call";
+constexpr char kNotWritten[] = "the worker exited before it received the call";
 
 FunctionError WorkerFailed(absl::string_view message) {
   return MakeFailure(reasons::kWorkerFailed, message);
@@ -79,14 +79,14 @@ void Worker::TakeOutput(absl::string_view bytes) {
   answered_now_ = false;
   if (failure_) return;
   if (lines_.pending_bytes() > 0)
-    return FailAndKill(WorkerFailed("the worker wrote more output after its answer"));
+    return FailAndKill(WorkerFailed("the worker wrote more output after its response"));
   // Only now, so that output after the answer does not count as the answer to the next call.
   hooks_.idle(this);
 }
 
 void Worker::TakeLine(absl::string_view line) {
   if (failure_ || absl::StripAsciiWhitespace(line).empty()) return;
-  if (!call_) return FailAndKill(WorkerFailed("the worker wrote a line without a call"));
+  if (!call_) return FailAndKill(WorkerFailed("the worker wrote a line while no call was in progress"));
   const absl::StatusOr<Json> json = ParseJson(line, line.size());
   if (!json.ok() && ErrorReason(json.status()) == reasons::kJsonTooDeep) {
     // The answer cannot be assigned to a call.
@@ -97,11 +97,11 @@ void Worker::TakeLine(absl::string_view line) {
         WorkerFailed(absl::StrCat("the worker wrote a line that is not a JSON object; it begins with: ",
                                   Utf8Prefix(line, kShownOutputBytesMax))));
   } else if (const auto id = json->find("request_id"); id == json->end()) {
-    FailAndKill(WorkerFailed("the worker wrote an answer without a request id"));
+    FailAndKill(WorkerFailed("the worker wrote a response without a request id"));
   } else if (*id != Json(call_->request.id_text)) {
     // A late answer, which must not reach another caller.
     wrote_late_answer_ = true;
-    FailAndKill(WorkerFailed("the worker wrote an answer with the request id of another call"));
+    FailAndKill(WorkerFailed("the worker wrote a response with the request id of another call"));
   } else if (std::optional<FunctionError> inexact = InexactFailure(line)) {
     // After a report of progress, the worker is still busy with the call.
     const bool is_answer = json->contains("result") || json->contains("error");
@@ -194,7 +194,7 @@ FunctionError Worker::FailureAt(const ProgramEnd& end) const {
   if (output_closed_ && end.terminated && (error.signal == SIGTERM || error.signal == SIGKILL))
     return WorkerFailed("the worker closed its standard output during the call");
   error.reason = reasons::kWorkerFailed;
-  error.message = absl::StrCat("the worker ended during the call: ", error.message);
+  error.message = absl::StrCat("the worker exited during the call: ", error.message);
   return error;
 }
 

@@ -133,7 +133,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
     const uint64_t delay_ms =
         std::min(options_.back_off_ms << std::min(failures_, 20), options_.back_off_max_ms);
     ++failures_;
-    Log(LogLevel::kWarn, "a worker exited without answering a call",
+    Log(LogLevel::kWarn, "a worker exited without responding to a call",
         {{"command", program_.command[0]}, {"next_after_ms", delay_ms}});
     back_off_timer_ = host_->RunAfter(delay_ms, [self = shared_from_this()] {
       self->back_off_timer_.reset();

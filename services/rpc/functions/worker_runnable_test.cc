@@ -128,7 +128,7 @@ TEST_F(WorkerRunnableTest, FailsTheCallAndReplacesAWorkerThatDies) {
   const auto function = MakeWorker();
   const FunctionError exited = ErrorOf(runs_.Call(*function, Do("exit")));
   EXPECT_EQ(exited.reason, "WORKER_FAILED");
-  EXPECT_EQ(exited.message, "the worker ended during the call: the program exited with code 3");
+  EXPECT_EQ(exited.message, "the worker exited during the call: the program exited with code 3");
   EXPECT_EQ(exited.exit_code, 3);
   EXPECT_EQ(exited.error_output, "going\n");
   EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("crash"))).signal, SIGSEGV);
@@ -153,7 +153,7 @@ TEST_F(WorkerRunnableTest, ReplacesAWorkerThatSendsInvalidAnswers) {
   EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("large"))), "RESULT_TOO_LARGE");
   EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("deep"))), "RESULT_TOO_DEEP");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("no id"))),
-            "WORKER_FAILED: the worker wrote an answer without a request id");
+            "WORKER_FAILED: the worker wrote a response without a request id");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
 }
 
@@ -185,7 +185,7 @@ TEST_F(WorkerRunnableTest, RejectsALateAnswerToAnEarlierCall) {
   const auto function = MakeWorker(options);
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("late"))), "\"early\"");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("pid"))),
-            "WORKER_FAILED: the worker wrote an answer with the request id of another call");
+            "WORKER_FAILED: the worker wrote a response with the request id of another call");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
 }
 

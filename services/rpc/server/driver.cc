@@ -315,7 +315,8 @@ void Driver::Apply(StoreAnswer answer, const Times& now) {
 
 void Driver::Apply(Reservation reservation, const Times&) {
   if (reservations_.size() >= options_.reservations_max)
-    return reservation.next(Overloaded("too many calls wait for a reservation of the clock"));
+    return reservation.next(
+        Overloaded("too many calls are waiting for the server to reserve clock counters"));
   engine_->Reserve(reservation.counter);
   reservations_.push_back(std::move(reservation));
 }
@@ -383,7 +384,7 @@ void Driver::WatchStore(const Times& now) {
   if (state == store_state_) return;
   store_state_ = state;
   if (state == StoreState::kAvailable) {
-    Log(LogLevel::kInfo, "the request store responds again");
+    Log(LogLevel::kInfo, "the request store is available again");
   } else if (state == StoreState::kFull) {
     Log(LogLevel::kError, Describe(state), {{"error", engine_->store_room().message()}});
   } else {

@@ -50,11 +50,12 @@ void CallFlow::Begin(CallContext::Received request, std::string request_id, absl
       [self = shared_from_this()](const absl::Status& status) { self->Fail(status); });
 }
 
-void CallFlow::LogStep(absl::string_view message, uint64_t counter, std::vector<LogField> fields) const {
+void CallFlow::LogStep(absl::string_view message, uint64_t counter, std::vector<LogField> fields,
+                       LogLevel level) const {
   constexpr size_t kShownIdBytesMax = 64;
   fields.insert(fields.begin(),
                 {{"clock", counter}, {"request_id", request_id_.substr(0, kShownIdBytesMax)}});
-  Log(LogLevel::kDebug, message, fields);
+  Log(level, message, fields);
 }
 
 template <typename Response>
@@ -63,13 +64,17 @@ absl::Status CallFlow::FillResponse(const CallReply& reply, Response* response) 
   response->set_request_id(request_id_);
   response->set_replayed(reply.replay == Replay::kReplayed);
   call_context()->Stamp(response);
-  if (!LogEnabled(LogLevel::kDebug)) return absl::OkStatus();
+  // The driver logs each run. A retry that gets a replayed outcome has no run, so its response is logged
+  // instead.
+  const LogLevel level = response->replayed() ? LogLevel::kInfo : LogLevel::kDebug;
+  if (!LogEnabled(level)) return absl::OkStatus();
   const Outcome& outcome = reply.outcome;
   LogStep("response", response->clock().counter(),
           {{"outcome", outcome.kind == Outcome::Kind::kResult ? "result" : outcome.error.reason},
            {"replayed", response->replayed()},
            {"started_clock", outcome.started.counter},
-           {"finished_clock", outcome.finished.counter}});
+           {"finished_clock", outcome.finished.counter}},
+          level);
   return absl::OkStatus();
 }
 
@@ -129,11 +134,11 @@ void CallFlow::Hold(uint64_t delay_ms) {
 }
 
 void CallFlow::Submit() {
-  if (absl::Status status = HandOver(); !status.ok()) TurnAway(status);
+  if (absl::Status status = PassToDriver(); !status.ok()) TurnAway(status);
 }
 
 // Runs with the mutex held, so that a cancellation comes either before or after the driver has the call.
-absl::Status CallFlow::HandOver() {
+absl::Status CallFlow::PassToDriver() {
   absl::MutexLock lock(&mutex_);
   if (cancelled_) return AllCallersLeft();
   if (absl::Status status = CheckDeadline(); !status.ok()) return status;

@@ -77,12 +77,13 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
   // counter: of the request's receipt. sent_counter: the client's.
   void Admitted(uint64_t counter, uint64_t sent_counter);
   // Writes a line at the level debug. Params and results may be secret, so it has neither.
-  void LogStep(absl::string_view message, uint64_t counter, std::vector<LogField> fields) const;
+  void LogStep(absl::string_view message, uint64_t counter, std::vector<LogField> fields,
+               LogLevel level = LogLevel::kDebug) const;
   void LogHeld();
   void Hold(uint64_t delay_ms);
   void TurnAway(const absl::Status& status);
   void Submit();
-  absl::Status HandOver();
+  absl::Status PassToDriver();
   absl::Status CheckDeadline() const;
   void Done(const absl::StatusOr<CallReply>& reply) final;
 

@@ -54,10 +54,10 @@ void AddRuns(const EngineFacts& engine, MetricFamilies* families) {
 }
 
 void AddConcurrency(const EngineFacts& engine, MetricFamilies* families) {
-  MetricFamilyBuilder running(MetricType::Gauge, "lamppost_rpc_running", "Current runs.");
-  MetricFamilyBuilder running_max(MetricType::Gauge, "lamppost_rpc_running_max", "Limit of concurrent runs.");
-  MetricFamilyBuilder waiting(MetricType::Gauge, "lamppost_rpc_waiting", "Calls that wait for a free slot.");
-  MetricFamilyBuilder waiting_max(MetricType::Gauge, "lamppost_rpc_waiting_max", "Limit of waiting calls.");
+  MetricFamilyBuilder running(MetricType::Gauge, "lamppost_rpc_running", "Runs in progress.");
+  MetricFamilyBuilder running_max(MetricType::Gauge, "lamppost_rpc_running_max", "Limit on concurrent runs.");
+  MetricFamilyBuilder waiting(MetricType::Gauge, "lamppost_rpc_waiting", "Calls waiting for a free slot.");
+  MetricFamilyBuilder waiting_max(MetricType::Gauge, "lamppost_rpc_waiting_max", "Limit on waiting calls.");
   for (const EngineFacts::Function& function : engine.functions) {
     const MetricLabels labels = {{"function", function.name}};
     running.Add(static_cast<double>(function.running), labels);
@@ -76,40 +76,40 @@ void AddRetries(const EngineCounts& counts, MetricFamilies* families) {
       .Add(static_cast<double>(counts.joined), {{"met", "joined"}})
       .Add(static_cast<double>(counts.found), {{"met", "recorded"}})
       .MoveTo(families);
-  AddCounter(families, "lamppost_rpc_replays_total", "Replies with the outcome of an earlier run.",
+  AddCounter(families, "lamppost_rpc_replays_total", "Responses that replay the outcome of an earlier run.",
              static_cast<double>(counts.replayed));
 }
 
 void AddLoad(const EngineLoad& load, MetricFamilies* families) {
   AddNumber(families, "lamppost_rpc_requests", "Request ids in progress.", load.requests);
-  AddNumber(families, "lamppost_rpc_requests_max", "Limit of request ids in progress.", load.requests_max);
+  AddNumber(families, "lamppost_rpc_requests_max", "Limit on request ids in progress.", load.requests_max);
   AddNumber(families, "lamppost_rpc_params_bytes", "Size of the params of the requests in progress.",
             load.params_bytes);
-  AddNumber(families, "lamppost_rpc_params_max_bytes", "Limit of the params of the requests in progress.",
+  AddNumber(families, "lamppost_rpc_params_max_bytes", "Limit on the params of the requests in progress.",
             load.params_bytes_max);
   AddNumber(families, "lamppost_rpc_records", "Estimated number of records in the request store.",
             load.records);
-  AddNumber(families, "lamppost_rpc_records_max", "Limit of records in the request store.", load.records_max);
+  AddNumber(families, "lamppost_rpc_records_max", "Limit on records in the request store.", load.records_max);
   AddNumber(families, "lamppost_rpc_marks",
             "Expired request ids without a timestamp, which the store must keep.", load.marks);
-  AddNumber(families, "lamppost_rpc_marks_max", "Limit of expired request ids without a timestamp.",
+  AddNumber(families, "lamppost_rpc_marks_max", "Limit on expired request ids without a timestamp.",
             load.marks_max);
 }
 
 void AddServer(const RpcServerFacts& server, MetricFamilies* families) {
-  AddNumber(families, "lamppost_rpc_store_up", "1 if the request store responds and has room.",
+  AddNumber(families, "lamppost_rpc_store_up", "1 if the request store is reachable and not full.",
             server.store_is_up ? 1 : 0);
   AddNumber(families, "lamppost_rpc_calls", "Calls of Call and CallStream in progress.", server.calls);
-  AddNumber(families, "lamppost_rpc_calls_max", "Limit of concurrent calls of Call and CallStream.",
+  AddNumber(families, "lamppost_rpc_calls_max", "Limit on concurrent calls of Call and CallStream.",
             server.calls_max);
-  AddNumber(families, "lamppost_rpc_queued_calls", "Calls that wait for the driver thread.",
+  AddNumber(families, "lamppost_rpc_queued_calls", "Calls waiting for the driver thread.",
             server.queued_calls);
-  AddNumber(families, "lamppost_rpc_queued_calls_max", "Limit of calls that wait for the driver thread.",
+  AddNumber(families, "lamppost_rpc_queued_calls_max", "Limit on calls waiting for the driver thread.",
             server.queued_calls_max);
-  AddNumber(families, "lamppost_rpc_queued_bytes", "Size of the calls that wait for the driver thread.",
+  AddNumber(families, "lamppost_rpc_queued_bytes", "Size of the calls waiting for the driver thread.",
             server.queued_bytes);
   AddNumber(families, "lamppost_rpc_queued_max_bytes",
-            "Limit of the size of the calls that wait for the driver thread.", server.queued_bytes_max);
+            "Limit on the size of the calls waiting for the driver thread.", server.queued_bytes_max);
 }
 
 // Prometheus itself waits ten seconds by default.

@@ -254,6 +254,10 @@ absl::Status RpcServer::ServeMetrics() {
   return absl::OkStatus();
 }
 
+int RpcServer::metrics_port() const {
+  return metrics_server_ == nullptr ? 0 : metrics_server_->port();
+}
+
 void RpcServer::TakeStoreState(StoreState state) {
   absl::MutexLock lock(&mutex_);
   store_state_ = state;
@@ -282,7 +286,7 @@ void RpcServer::Drain() {
   if (server_) server_->Drain(end_ms);
   if (driver_) driver_->Drain(settings_.drain_ms);  // Needed if the server never started.
   const bool idle = driver_ == nullptr || driver_->AwaitIdle(end - absl::Now());
-  if (!idle) Log(LogLevel::kWarn, "some runs have not ended in time; their outcomes will be unknown");
+  if (!idle) Log(LogLevel::kWarn, "some runs did not finish in time; their outcomes will be unknown");
   if (host_) host_->Stop();
   if (driver_) driver_->Stop();
 }

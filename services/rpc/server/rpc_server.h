@@ -52,6 +52,8 @@ class RpcServer {
   void Drain();
 
   int port() const { return server_->port(); }
+  // Returns 0 if the server has no metrics port.
+  int metrics_port() const;
 
  private:
   RpcServer(const Settings& settings, RpcEnvironment environment)

@@ -6,8 +6,8 @@
 #include <string>
 #include <utility>
 #include <variant>
+#include <vector>
 
-#include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/service_notices.h"
 #include "services/common/signal_waiter.h"
@@ -27,8 +27,7 @@ namespace {
 constexpr uint64_t kCloseMs = 30'000;
 
 int CannotStart(const absl::Status& status) {
-  Log(LogLevel::kError, "cannot start",
-      {{"reason", ErrorReason(status)}, {"error", std::string(status.message())}});
+  LogFatalError("cannot start", status);
   return 1;
 }
 
@@ -48,13 +47,14 @@ int Serve(const Settings& settings, Launcher launcher, SignalWaiter* signals) {
       RpcServer::Start(settings, std::move(launcher), std::move(environment));
   if (!server.ok()) return CannotStart(server.status());
   readiness = ServiceNotices::Readiness::kReady;
-  Log(LogLevel::kInfo, "serving",
-      {{"node", settings.node_id},
-       {"address", settings.listen[0].host},
-       {"port", (*server)->port()},
-       {"data_dir", settings.data_directory},
-       {"request_store", NameOf(settings.store.kind)},
-       {"version", kVersion}});
+  std::vector<LogField> fields = {{"address", settings.listen[0].host},
+                                  {"port", (*server)->port()},
+                                  {"data_dir", settings.data_directory},
+                                  {"request_store", NameOf(settings.store.kind)},
+                                  {"version", kVersion}};
+  if (settings.metrics) fields.emplace_back("metrics_port", (*server)->metrics_port());
+  if (settings.faults == Faults::Mode::kEnabled) fields.emplace_back("faults", "enabled");
+  Log(LogLevel::kInfo, "serving", fields);
   if (signals->Wait() == SignalWaiter::Woken::kBySignal) Log(LogLevel::kInfo, "draining");
   notices.Stopping(settings.drain_ms + kCloseMs);
   (*server)->Drain();
@@ -73,6 +73,7 @@ int RunServer(int argc, char** argv) {
   const auto& settings = std::get<Settings>(parsed);
   SignalWaiter signals;  // Before any thread starts.
   SetLogOptions(settings.log);
+  SetLogNode(settings.node_id);
   // Also before any thread starts.
   absl::StatusOr<Launcher> launcher = Launcher::Fork();
   if (!launcher.ok()) return CannotStart(launcher.status());

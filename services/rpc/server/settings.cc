@@ -20,8 +20,8 @@ namespace {
 constexpr char kProgram[] = "lamppost-rpc";
 constexpr char kDescription[] = R"(lamppost-rpc: runs functions by name, at most once for each request id.
 
-Example, a server and a call of a built-in function:
-  lamppost-rpc --port 5000 &
+Example: start a server and call a built-in function.
+  lamppost-rpc &
   lamppost call add a=5 b=7)";
 constexpr size_t kNodeIdBytesMax = 32;
 constexpr absl::Duration kRetentionMax = absl::Hours(24 * 366);
@@ -44,28 +44,28 @@ void Declare(CLI::App* app, Flags* flags) {
   app->description(kDescription);
   app->option_defaults()->group("Functions");
   app->add_option("--functions-dir", flags->functions_dir,
-                  "The directory with a manifest for each function; if not given, built-in functions only")
+                  "Load functions from the manifests in DIR; if not given, serve only the built-in functions")
       ->type_name("DIR");
-  app->add_option(
-         "--counter-dir", flags->counter_dir,
-         "The directory for the function \"counter\"; if not given, \"counters\" in the data directory")
+  app->add_option("--counter-dir", flags->counter_dir,
+                  "Store the files of the function \"counter\" in DIR; if not given, in \"counters\" in the "
+                  "data directory")
       ->type_name("DIR");
 
   app->option_defaults()->group("Network");
-  DeclarePort(app, /*image_port=*/5000, &flags->server);
+  DeclarePort(app, /*default_port=*/5000, &flags->server);
   app->add_option("--id", flags->id,
-                  "This server's name in timestamps: 1 to 32 characters of A-Z a-z 0-9 . _ -; if not given, "
-                  "the host's name and the port")
+                  "Name this server in timestamps and in the log, with 1 to 32 characters of A-Z a-z 0-9 . _ "
+                  "-; if not given, the host name and the port")
       ->type_name("ID");
 
   app->option_defaults()->group("Storage");
   app->add_option("--data-dir", flags->data_dir,
-                  "The data directory; if not given, $STATE_DIRECTORY or else ./lamppost-rpc.data")
+                  "Store data in DIR; if not given, in $STATE_DIRECTORY or else ./lamppost-rpc.data")
       ->type_name("DIR");
-  app->add_option("--request-store", flags->request_store,
-                  "Where request ids and outcomes are stored: rocksdb (in the data directory), memory (lost "
-                  "when the process ends) or etcd://HOST:PORT,HOST:PORT[/FLEET] (shared by all servers of "
-                  "the fleet)")
+  app->add_option(
+         "--request-store", flags->request_store,
+         "Store request ids and outcomes in STORE: rocksdb (in the data directory), memory (lost when the "
+         "process exits) or etcd://HOST:PORT,HOST:PORT[/FLEET] (shared by all servers of the fleet)")
       ->capture_default_str()
       ->type_name("STORE");
   app->add_option("--retention", flags->retention,
@@ -82,7 +82,7 @@ void Declare(CLI::App* app, Flags* flags) {
   };
   add_limit("--requests-max", &flags->requests_max, 1'000'000, "Accept at most N concurrent requests");
   add_limit("--records-max", &flags->records_max, 1'000'000'000,
-            "Store at most N requests; beyond it, new requests are rejected");
+            "Store at most N requests, and reject new requests at that limit");
 
   app->option_defaults()->group("Experiments");
   app->add_flag("--enable-faults", flags->enable_faults, "Allow clients to inject faults into calls");
@@ -132,12 +132,7 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
     settings.warnings.push_back(
         "requests are stored only in memory; after a restart, a retry runs its function again");
   }
-  if (flags.enable_faults) {
-    settings.warnings.push_back(
-        absl::StrCat("fault injection is enabled: ",
-                     settings.tls.empty() ? "every client that can reach this port" : "every admin",
-                     " can make calls fail"));
-  }
+  if (flags.enable_faults) WarnAboutRemoteFaults("make calls fail", &settings);
   return settings;
 }
 

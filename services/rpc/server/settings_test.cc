@@ -36,7 +36,8 @@ TEST(SettingsTest, ParsesTheCommandInTheReadme) {
 
 TEST(SettingsTest, WarnsAboutRiskyOptions) {
   EXPECT_EQ(ParseValid({"--port", "1", "--request-store", "memory"}).warnings.size(), 1u);
-  EXPECT_EQ(ParseValid({"--port", "1", "--enable-faults"}).warnings.size(), 1u);
+  EXPECT_EQ(ParseValid({"--port", "1", "--enable-faults"}).warnings.size(), 0u) << "only on loopback";
+  EXPECT_EQ(ParseValid({"--port", "1", "--enable-faults", "--insecure"}).warnings.size(), 2u);
   EXPECT_EQ(ParseValid({"--port", "1", "--insecure"}).warnings.size(), 1u);
 }
 
@@ -63,7 +64,7 @@ TEST(SettingsTest, DerivesTheNodeIdFromHostNameAndPort) {
 
 TEST(SettingsTest, NamesTheInvalidOptionInTheError) {
   const std::vector<std::pair<std::vector<const char*>, std::string>> cases = {
-      {{}, "--port"},
+      {{"--port", "70000"}, "--port"},
       {{"--port", "1", "--id", "a b"}, "--id"},
       {{"--port", "1", "--retention", "soon"}, "--retention"},
       {{"--port", "1", "--retention", "10ms"}, "--retention"},

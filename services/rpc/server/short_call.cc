@@ -96,7 +96,7 @@ class ShortFunctionCall : public ShortCall {
   absl::StatusOr<std::string> Expand(absl::string_view text) override {
     absl::StatusOr<std::string> request = FullRequestOf(text);
     if (!request.ok() && LogEnabled(LogLevel::kDebug)) {
-      Log(LogLevel::kDebug, "rejects a request",
+      Log(LogLevel::kDebug, "request rejected",
           {{"clock", clock_->Read()},
            {"request_id", request_id_},
            {"reason", ErrorReason(request.status())}});
@@ -129,8 +129,9 @@ class ShortFunctionCall : public ShortCall {
     if (const std::optional<std::string> number = FindInexactInteger(text, "params")) {
       return InvalidInput(
           reasons::kParamsInvalid,
-          absl::StrCat("params: the whole number ", *number,
-                       " exceeds 2^53 and would be rounded, because numbers are doubles; send it as text"));
+          absl::StrCat(
+              "params: the whole number ", *number,
+              " exceeds 2^53 and would be rounded, because numbers are doubles; send it as a string"));
     }
     message->erase("timestamp");  // Many clients send their wall clock.
 

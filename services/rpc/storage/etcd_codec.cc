@@ -41,7 +41,7 @@ std::string NumberText(uint64_t number) {
 
 absl::Status EtcdDamaged(absl::string_view problem) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   absl::StrCat("the request store in etcd is damaged: ", problem));
+                   absl::StrCat("the request store in etcd is corrupt: ", problem));
 }
 
 void IsMissing(const std::string& key, Compare* compare) {
@@ -256,7 +256,7 @@ class Decoder {
   absl::Status operator()(const ExpireRecords&) const { return absl::OkStatus(); }
 
   absl::Status operator()(const ScanRecords& scan) const {
-    if (response_.responses_size() != 1) return EtcdDamaged("a scan was not answered");
+    if (response_.responses_size() != 1) return EtcdDamaged("a scan received no response");
     for (const mvccpb::KeyValue& found : response_.responses(0).response_range().kvs()) {
       if (answer_->records.size() == scan.records_max) break;
       absl::StatusOr<StoredRecord> stored = ToStored(found);

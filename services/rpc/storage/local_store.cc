@@ -129,7 +129,7 @@ StoreAnswer LocalRequestStore::Apply(const NumberedOperation& operation, uint64_
     answer.number = operation.number;
     answer.status =
         StoreIsFull(absl::StrCat("the disk of the request store is full: ", *free_bytes,
-                                 " bytes are free, but it needs ", needed_bytes, "; free some space"));
+                                 " bytes are free, but it needs ", needed_bytes, "; free some disk space"));
     return answer;
   }
   *free_bytes -= std::min<uint64_t>(*free_bytes, ValueBytes(operation.operation));

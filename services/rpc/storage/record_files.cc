@@ -97,7 +97,7 @@ absl::StatusOr<std::string> RecordFiles::Read(const File& file) const {
   if (error == 0 && XXH3_64bits(bytes.data(), bytes.size()) == file.checksum) return bytes;
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    error == 0 || error == ENOENT
-                       ? absl::StrCat("the stored outcome in ", path, " is missing or damaged")
+                       ? absl::StrCat("the stored outcome in ", path, " is missing or corrupt")
                        : DescribeFailure("read the stored outcome in", path, error));
 }
 

@@ -52,7 +52,7 @@ std::string Key(const RequestId& id) {
 
 absl::Status Damaged(absl::string_view problem) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   absl::StrCat("the request store is damaged: ", problem));
+                   absl::StrCat("the request store is corrupt: ", problem));
 }
 
 absl::Status UnknownFormat(absl::string_view format) {
@@ -60,7 +60,7 @@ absl::Status UnknownFormat(absl::string_view format) {
   const std::string shown = absl::CEscape(format.substr(0, kShownFormatBytesMax));
   return MakeError(
       absl::StatusCode::kFailedPrecondition, reasons::kFormatUnknown,
-      is_number ? absl::StrCat("the directory has the data of a lamppost-kv node (format ", shown,
+      is_number ? absl::StrCat("the directory contains the data of a lamppost-kv node (format ", shown,
                                "), not a request store; choose another directory")
                 : absl::StrCat("the data has format \"", shown, "\"; this version only reads ", kFormat));
 }

@@ -49,7 +49,7 @@ grpc::Status TooManyWatchers() {
   return ToGrpcStatus(
       MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyWatchers,
                          absl::StrCat("this connection already has ", StreamSlots::kOfConnectionMax,
-                                      " health watches; end one, or use another connection"),
+                                      " health watches; close one, or use another connection"),
                          kRetryDelayMs));
 }
 

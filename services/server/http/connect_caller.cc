@@ -425,9 +425,9 @@ std::function<void()> ConnectCaller::Call(HttpRequest request, const HttpExchang
   if (connect.content_type != prefix + "json" && connect.content_type != prefix + "proto") {
     return refuse(
         415, grpc::StatusCode::INVALID_ARGUMENT,
-        absl::StrCat(connect.IsStream() ? "this method answers with a stream, so use gRPC or a Connect "
-                                          "client; it must "
-                                        : "",
+        absl::StrCat(connect.IsStream()
+                         ? "this method responds with a stream, so use gRPC or a Connect client; it must "
+                         : "",
                      "add the header content-type: ", prefix, "json (or ", prefix, "proto)"));
   }
   return Start(std::move(connect), std::move(request), exchange, std::move(stub), std::move(context));

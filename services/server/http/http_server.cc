@@ -307,7 +307,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   void OnTimeout() {
     if (!unsent_.empty())
-      return CloseForLimit(408, absl::StrCat("the client has not read its answer for ", WriteMs(), " ms"));
+      return CloseForLimit(408, absl::StrCat("the client has not read its response for ", WriteMs(), " ms"));
     if (!IsReading() || !has_begun_) return Close();
     CloseForLimit(408,
                   absl::StrCat("the request has not arrived within ", common_->limits.request_ms, " ms"));

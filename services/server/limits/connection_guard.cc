@@ -397,7 +397,7 @@ void ConnectionGuard::CheckHosts() {
     const Connection& connection = entry.second;
     if (!connection.MayBeClosed()) continue;
     if (IsHostDead(connection.fd) || (connection.outbound_fd >= 0 && IsHostDead(connection.outbound_fd)))
-      Close(&entry, "the other host no longer answers");
+      Close(&entry, "the other host no longer responds");
   }
 }
 

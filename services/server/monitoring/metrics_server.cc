@@ -42,7 +42,9 @@ absl::StatusOr<std::unique_ptr<MetricsServer>> MetricsServer::Start(const Addres
     return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
                      absl::StrCat("cannot serve metrics on ", address.HostPort()));
   }
-  Log(LogLevel::kInfo, "serving metrics", {{"address", address.host}, {"metrics_port", server->port_}});
+  // An operator needs this line only to learn a port that the system has chosen.
+  Log(address.port == 0 ? LogLevel::kInfo : LogLevel::kDebug, "serving metrics",
+      {{"address", address.host}, {"metrics_port", server->port_}});
   return server;
 }
 

@@ -72,7 +72,7 @@ double OpenFiles() {
 void AddStat(double ticks_per_second, MetricFamilies* families) {
   std::vector<double> fields = StatFields();
   fields.resize(kStartTicks + 1);
-  AddCounter(families, "process_cpu_seconds_total", "Processor time used by the process.",
+  AddCounter(families, "process_cpu_seconds_total", "CPU time used by the process.",
              (fields[kUserTicks] + fields[kSystemTicks]) / ticks_per_second);
   AddGauge(families, "process_threads", "Threads of the process.", fields[kThreads]);
 }
@@ -99,10 +99,10 @@ MetricFamilies ProcessMetrics::Collect() const {
   AddGauge(&families, "process_open_fds", "Open files and sockets.", OpenFiles());
   rlimit files = {};
   getrlimit(RLIMIT_NOFILE, &files);
-  AddGauge(&families, "process_max_fds", "Limit of open files and sockets.",
+  AddGauge(&families, "process_max_fds", "Limit on open files and sockets.",
            static_cast<double>(files.rlim_cur));
   AddStat(ticks_per_second_, &families);
-  AddGauge(&families, "process_start_time_seconds", "Start of the process, in Unix time.",
+  AddGauge(&families, "process_start_time_seconds", "Start time of the process, in Unix time.",
            start_unix_seconds_);
   AddCounter(&families, "lamppost_log_dropped_lines_total",
              "Lines dropped because the log was not read in time.", static_cast<double>(DroppedLogLines()));

@@ -29,8 +29,7 @@ Finished RunServer(const std::vector<std::string>& flags) {
 }
 
 TEST(Start, ExitsWithCode2OnInvalidFlags) {
-  for (const std::vector<std::string>& flags : {std::vector<std::string>{},
-                                                {"--port", "x"},
+  for (const std::vector<std::string>& flags : {std::vector<std::string>{"--port", "x"},
                                                 {"--port", "0", "--nonsense"},
                                                 {"--port", "0", "--request-store", "redis://x"},
                                                 {"--port", "0", "--retention", "0"},

@@ -118,7 +118,7 @@ TEST_F(RpcTls, ClientRejectsAServerOfAnotherAuthority) {
       RunLamppost({"--server", "https://" + one_->address(), "--tls-ca", other.Path("ca.crt"), "--token-file",
                    other.Path("user-adder.token"), "--timeout", "2s", "call", "add", "a=1", "b=2"});
   EXPECT_EQ(called.exit_code, 3);
-  EXPECT_THAT(called.err, HasSubstr("not signed by an authority of --tls-ca")) << called.err;
+  EXPECT_THAT(called.err, HasSubstr("not signed by a CA in --tls-ca")) << called.err;
   EXPECT_THAT(called.err, Not(HasSubstr(other.Token("adder"))));
 }
 

@@ -81,14 +81,14 @@ def main(directory, *folders):
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_text(source.annotated(), encoding="utf-8")
 
-    print("  lines reached    share  folder")
+    print("  lines reached    share  directory")
     for folder in sorted({source.path.parent for source in sources}):
         print_row(folder, [source for source in sources if source.path.parent == folder])
     print_row("all", sources)
 
     parts = [part for source in sources for part in source.unreached_parts()]
     if parts:
-        print("\n  lines  the largest parts that nothing has run")
+        print("\n  lines  the largest blocks that never ran")
     for size, place in sorted(parts, key=lambda part: (-part[0], part[1]))[:PARTS_MAX]:
         print(f"{size:7}  {place}")
 

@@ -12,7 +12,7 @@ start_witness() {
 
 scenario_pair() {
   local node NODES=(P Q)
-  scene 'H. A pair with a witness: its primary is cut off, and the retry of a gRPC call counts once'
+  scene 'H. Failover in a pair with a witness: a network partition isolates the primary, and a retry is applied once'
   PORT[P]=$(free_port_from $((PORT[D] + 1)))
   PORT[Q]=$(free_port_from $((PORT[P] + 1)))
   PORT[W]=$(free_port_from $((PORT[Q] + 1)))

@@ -1,4 +1,4 @@
-# The function server of the demo, and its scenario: the reply to a call is lost, the client retries, and the
+# The function server of the demo, and its scenario: the response to a call is lost, the client retries, and the
 # function still runs only once. Sourced after demo_cluster.sh; uses scene, tell, act and see of demo.sh.
 # shellcheck shell=bash
 
@@ -37,7 +37,7 @@ lines() { wc -l <"$OUT/data/rpc/counters/$1"; }
 
 scenario_functions() {
   local attempts count
-  scene 'G. Functions: the reply is lost, the client retries, the function runs once'
+  scene 'G. Functions: the response is lost, the client retries, and the function runs once'
   start_rpc
   act "lamppost --server $(rpc_url) call add a=1 b=2"
   [ "$(ask_rpc call add a=1 b=2)" = 3 ] || die 'the function add did not return 3'
@@ -51,5 +51,5 @@ scenario_functions() {
   count=$(lines demo)
   [ "$count" = 1 ] || die "the function ran $count times"
   see "the counter's file has $count line: two attempts, one run"
-  see 'the second attempt received the stored outcome of the first one'
+  see 'the second attempt received the stored outcome of the first attempt'
 }

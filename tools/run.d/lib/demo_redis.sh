@@ -40,7 +40,7 @@ start_redis_nodes() {
 
 scenario_redis() {
   local node NODES=(X Y)
-  scene 'I. Redis clients at two nodes see one Redis, and lose nothing when its primary is killed'
+  scene 'I. High availability: two nodes act as one Redis, and lose no acknowledged write when the primary is killed'
   if ! command -v redis-cli >/dev/null; then
     echo 'SKIPPED the scenario with Redis: redis-cli is not installed'
     return 0
@@ -63,7 +63,7 @@ scenario_failover() {
   wait_until 30 "node $replica to take over" has_in_sync "$replica" "\"$replica\""
   redis "$replica" '"10"' GET visits
   redis "$replica" OK SET session:4f1c alice EX 1800
-  act "$primary starts again with its old data"
+  act "$primary restarts with its old data"
   start "$primary" --redis-port "${REDIS_PORT[$primary]}"
   show_primary
   redis "$primary" '"alice"' GET session:4f1c
@@ -71,12 +71,12 @@ scenario_failover() {
 
 scenario_redis_cut() {
   local node
-  scene 'J. A cut between them: increments on both sides, a logout against a renewal'
+  scene 'J. A network partition without a witness: split brain, concurrent writes on both sides, and their merge'
   act "lamppost --node $(url X) fault cut X Y"
   ask X fault cut X Y >/dev/null
-  for node in "${NODES[@]}"; do wait_until 30 "node $node to go on alone" has_in_sync "$node" "\"$node\""; done
-  see 'each node is its own primary now'
-  tell 'Both nodes count visits. Alice logs out at X; then Y, which does not know that, renews her session.'
+  for node in "${NODES[@]}"; do wait_until 30 "node $node to serve without its peer" has_in_sync "$node" "\"$node\""; done
+  see 'split brain: both nodes are primaries now'
+  tell 'Both nodes count visits. Alice logs out on X. Y has not received the logout, and renews her session.'
   redis X '(integer) 11' INCR visits
   redis Y '(integer) 15' INCRBY visits 5
   redis X '(integer) 1' DEL session:4f1c
@@ -90,6 +90,6 @@ scenario_redis_cut() {
     redis "$node" '"16"' GET visits
     redis "$node" '(nil)' GET session:4f1c
   done
-  tell 'Every increment counts, and the renewal has not undone the logout.'
-  tell 'Neither would a SET of the unchanged session with a new expiry; see docs/reference/merging.md.'
+  tell 'The merge has kept every increment, and the renewal has not brought the deleted session back.'
+  tell 'A SET of the unchanged session with a new expiry would not bring it back either; see docs/reference/merging.md.'
 }

@@ -15,7 +15,7 @@ enum EpochFlag : uint64_t {
   kMissedWrites = 32,
   kBlankStore = 64,
   kHasClaimedLast = 128,
-  kYieldsToPeer = 256,
+  kLeavesClaimsToPeer = 256,
   kHasAbandonedCopy = 512,
 };
 
@@ -29,7 +29,7 @@ uint64_t FlagsOf(const EpochRecord& record) {
   if (record.loss == Loss::kBothStores) flags |= kLacksBothStores;
   if (record.is_store_blank) flags |= kBlankStore;
   if (record.has_claimed_last) flags |= kHasClaimedLast;
-  if (record.yields_to_peer) flags |= kYieldsToPeer;
+  if (record.leaves_claims_to_peer) flags |= kLeavesClaimsToPeer;
   if (record.has_abandoned_copy) flags |= kHasAbandonedCopy;
   return flags;
 }
@@ -43,7 +43,7 @@ void SetFlags(uint64_t flags, EpochRecord* record) {
   if ((flags & kLacksBothStores) != 0) record->loss = Loss::kBothStores;
   record->is_store_blank = (flags & kBlankStore) != 0;
   record->has_claimed_last = (flags & kHasClaimedLast) != 0;
-  record->yields_to_peer = (flags & kYieldsToPeer) != 0;
+  record->leaves_claims_to_peer = (flags & kLeavesClaimsToPeer) != 0;
   record->has_abandoned_copy = (flags & kHasAbandonedCopy) != 0;
 }
 

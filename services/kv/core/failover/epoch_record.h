@@ -1,4 +1,5 @@
-// The stored state of Failover, under kEpochKey. docs/internals/on-disk-format.md has its bytes.
+// The part of Failover's state that survives a restart. It is stored under kEpochKey, in the format that
+// docs/internals/on-disk-format.md describes.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_EPOCH_RECORD_H_
@@ -15,31 +16,40 @@
 namespace lamppost::kv {
 
 struct EpochRecord {
-  // These five as in ElectionState.
+  // The next five fields are copies of the ElectionState fields with the same names.
   uint64_t fence = 1;
   uint64_t claims = 0;
   Epoch epoch;
   bool is_store_new = false;
   bool is_store_blank = false;
-  Loss loss = Loss::kNone;  // For which the node waits, whichever node has found it. Never kUnknown.
-  // These two as in WitnessState.
+  // The pending data loss (loss.h) that keeps this node from serving, whether this node or its peer detected
+  // it. Never kUnknown.
+  Loss loss = Loss::kNone;
+  // Copies of WitnessState::url and WitnessState::store.
   std::string witness_url;
   uint64_t store = 0;
-  Durability durability = Durability::kSync;  // Of the process that has written the record.
-  bool is_forced = false;                     // See Failover::Force.
-  // That of the node's latest primary. It bounds a lease that the node has given before its restart.
+  Durability durability = Durability::kSync;  // The durability mode of the process that wrote this record.
+  bool is_forced = false;  // An operator has forced a failover to this node; see Failover::Force.
+  // The failover timeout of the primary that this node followed last. After a restart, the node needs this
+  // value to know how long the lease that it granted to that primary can still last.
   uint64_t primary_timeout_ms = 0;
-  Origin writer;  // Of the writes in the undo log.
-  // The parts of unfinished catch-ups that count as data, as in DataState::received. The node has served or
-  // has been in sync with them, or they come from a snapshot.
+  Origin writer;  // The origin (this node in one incarnation) whose writes are in the undo log.
+  // For each origin, the counter up to which writes from unfinished catch-ups (DataState::received) are
+  // accepted as regular data. The node accepts such writes when it gets a claim, when it is in sync with its
+  // peer (Failover::AcceptUnfinishedSyncs), or when it starts from a snapshot that contains them.
   VersionVector accepted_parts;
-  // The node has had a claim, and has since then neither followed its peer nor had it in sync.
+  // This node was the last one to hold a claim: since that claim, it has neither followed its peer nor had
+  // its peer in sync.
   bool has_claimed_last = false;
-  // Only one of the two nodes has a witness, and the peer may serve alone; see Failover::CompareWitnesses.
-  bool yields_to_peer = false;
-  bool has_abandoned_copy = false;  // See PairControl::AbandonCopy.
-  std::string own_address;          // The latest Heartbeat::receiver_address. Empty without a witness.
-  // The pair has served without this store, which has neither served nor been in sync since.
+  // This node must not try to get a new claim, because only one of the two nodes has a witness and the peer
+  // may be serving without a replica. See Failover::CompareWitnesses.
+  bool leaves_claims_to_peer = false;
+  // An operator has forced this node to serve before its initial sync was complete; see
+  // PairControl::AbandonCopy.
+  bool has_abandoned_copy = false;
+  // The address at which the peer reaches this node (Heartbeat::receiver_address). Empty without a witness.
+  std::string own_address;
+  // The pair has served clients without this store, and the store has neither served nor been in sync since.
   bool has_missed_writes = false;
   // The latest value of `store` that the node has seen in the witness's record. 0: none.
   uint64_t recorded_store = 0;
@@ -47,9 +57,10 @@ struct EpochRecord {
   friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
 };
 
-// REQUIRES: the writer has a node id.
+// REQUIRES: record.writer has a node id.
 std::string EncodeEpochRecord(const EpochRecord& record);
-// Returns the default, which has no writer, if the store has none. DATA_LOSS: the record is damaged.
+// Returns the stored record, or a default record with an empty `writer` if none is stored. Fails with
+// DATA_LOSS if the record is corrupt.
 absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store);
 
 }  // namespace lamppost::kv

@@ -14,14 +14,17 @@
 namespace lamppost::kv {
 namespace {
 
-// If two primaries meet, the higher id normally yields. The lower id yields only if it has been behind for
-// this long. By then its peer no longer counts it as close, and so does not yield, too.
+// When two primaries meet after a split brain, the one with the higher node id normally steps down. The one
+// with the lower id steps down only if it has been behind for this long. A primary steps down only for a peer
+// that is nearly caught up (InSyncSet::IsPeerClose). A node that has been behind for this long fails that
+// test, so the two nodes do not both step down.
 constexpr uint64_t kFarBehindMs = 1200;
-// How long clients wait for an undo, before they get errors.
+// How long clients wait for a rollback to finish before they get errors.
 constexpr uint64_t kUndoWaitMs = 1000;
 
-// Nodes exchange writes only if both numbers are equal. Suppose that B has served alone, which raises its
-// claims. A's unconfirmed writes then cannot reach B, even if an election raises A's fence to that of B.
+// Combines `claims` and `fence` into the replicator's fence, so nodes exchange writes only if both numbers
+// are equal. Suppose that B has served without A, which raises B's `claims`. A's unconfirmed writes then
+// cannot reach B, even if an election raises A's `fence` to that of B.
 uint64_t ReplicatorFenceOf(const ElectionState& state) {
   return (state.claims << 32) + state.fence;
 }
@@ -34,7 +37,8 @@ bool VotesFor(const Contact& peer, const Origin& candidate) {
   return peer.state().role == Role::kVoter && peer.state().leader == candidate;
 }
 
-// The rank only saves time. Any candidate is safe, because it first collects the writes of its voter.
+// Returns the node's priority in an election; the node with the higher rank becomes the candidate. The rank
+// is only an optimization: any candidate is safe, because it first collects all writes of its voter.
 auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& other) {
   const bool is_successor = own.successor == node.node_id || other.successor == node.node_id;
   return std::make_tuple(own.MayStand(), own.loss == Loss::kNone, is_successor, own.is_in_sync,
@@ -54,9 +58,11 @@ Failover::Failover(const FailoverOptions& options, const ReplicatorView* replica
       pending_loss_(record_.loss) {
   if (record_.writer.node_id.empty()) {
     record_.writer.node_id = replicator->options().node_id;
-    // A store replaces a damaged one only after the peer has vouched that it has all acknowledged writes.
+    // A store that replaces a corrupt one does not count as new. The replacement happens only after the peer
+    // has confirmed that it has all acknowledged writes, so no write was lost.
     record_.is_store_new = !replicator->options().replaces_store;
-    // A restored store has a final id from the start, even if its snapshot has no keys.
+    // A store that was restored from a snapshot is not blank, even if the snapshot has no keys. Unlike an
+    // empty store, a restored store starts with a final cluster id.
     record_.is_store_blank =
         record_.is_store_new && !replicator->cluster_id().is_final && replicator->data_state().keys == 0;
     record_.accepted_parts = replicator->data().PartiallySynced();
@@ -66,7 +72,8 @@ Failover::Failover(const FailoverOptions& options, const ReplicatorView* replica
   state_.claims = record_.claims;
   state_.is_store_new = record_.is_store_new;
   state_.is_store_blank = record_.is_store_blank;
-  // The previous process may have given a lease just before it ended, unless it was serving alone.
+  // Unless the previous process was serving without a replica, it may have granted a lease just before it
+  // exited. So this process waits for that lease to expire before it tries to get a claim.
   const Epoch& epoch = state_.epoch;
   const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replicator->options().node_id;
   if (!was_alone && replicator->members().count() > 1) lease_given_ms_ = 0;
@@ -80,7 +87,7 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
   if (!record.ok()) return record.status();
   std::unique_ptr<Failover> failover(new Failover(options, replicator, control, *std::move(record)));
   failover->record_.is_forced &= !witness_url.empty();
-  failover->record_.yields_to_peer |= witness_url.empty() && !failover->record_.witness_url.empty();
+  failover->record_.leaves_claims_to_peer |= witness_url.empty() && !failover->record_.witness_url.empty();
   if (failover->record_.has_abandoned_copy) control->KeepPartOfFirstCopy();
   control->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
   if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
@@ -91,16 +98,19 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
   return failover;
 }
 
-// Chooses the store's name for the witness's record. With a new name, it cannot claim until it was in sync.
+// Opens the witness client, and chooses the name under which the witness's record lists this store. A store
+// with a new name cannot get a claim until it has been in sync again.
 //
 // | the store                                       | gets a new name, because                            |
-// | is new or restored                              | it lacks writes                                     |
-// | had another witness, or none                    | the record has missed the events of that time       |
-// | may have lost power with interval               | it may lack acknowledged writes                     |
+// | is new or restored                              | it is missing writes                                |
+// | had another witness, or none                    | this witness's record may be out of date            |
+// | may have lost power with --durability interval  | it may be missing acknowledged writes               |
 // | may have lost power as the primary of a replica | that replica may have writes which this store lacks |
 //
-// In the last row, the primary may have sent unacknowledged writes before its fsync. It cannot undo writes
-// that it has lost. So if it served alone, they would later merge with its newer writes.
+// The last row: a primary sends writes to its replica before its own fsync, so a power failure can leave
+// unacknowledged writes only on the replica. The former primary cannot roll back writes that it has lost. If
+// it served without the replica, it would later receive those old writes from the replica, and mix them with
+// its newer writes.
 void Failover::OpenWitness(std::string url) {
   const ReplicatorOptions& options = replicator_->options();
   const bool has_sent_early =
@@ -114,11 +124,13 @@ void Failover::OpenWitness(std::string url) {
 
 // Inputs.
 
-// Suppose that this node is in a long step, while the primary drops it, serves alone, and restarts. The next
-// Step no longer reaches the process that has claimed. So its heartbeat must end the admission at once.
+// Suppose that this replica is busy with a long group, while the primary drops it, serves without it, and
+// restarts. The next Step can then no longer reach the process that got the claim, and would not learn of the
+// drop. So a heartbeat with a higher `claims` marks this node as out of the in-sync set as soon as the
+// heartbeat arrives.
 void Failover::Receive(Heartbeat heartbeat) {
   is_heartbeat_due_ |= detector_.Receive(std::move(heartbeat));
-  if (primary() == nullptr && detector_.latest().state.claims > state_.claims) is_admitted_ = false;
+  if (primary() == nullptr && detector_.latest().state.claims > state_.claims) is_in_sync_set_ = false;
 }
 
 void Failover::Drained(uint64_t route_version) {
@@ -131,19 +143,21 @@ absl::Status Failover::HandOver(const std::string& node_id) {
   Primary* const primary = std::get_if<Primary>(&role_);
   if (primary == nullptr) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
-                     "cannot hand over: this node is not the primary; ask the primary");
+                     "cannot hand over: this node is not the primary; send the request to the primary");
   }
   if (node_id == state_.leader.node_id) return absl::OkStatus();
   if (absl::c_none_of(state_.epoch.in_sync, [&](const Origin& node) { return node.node_id == node_id; })) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberNotInSync,
-                     "cannot hand over: that node is not in sync; wait until the status lists it");
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kMemberNotInSync,
+        "cannot hand over: the target node is not in sync; wait until 'lamppost status' lists it as in sync");
   }
-  Resign(node_id, "an operator has asked for it", primary);
+  Resign(node_id, "an operator requested it", primary);
   return absl::OkStatus();
 }
 
 absl::Status Failover::Force() {
-  // The latest heartbeat may be from an earlier process than the one that has just begun to answer.
+  // If the peer has only just begun to answer Syncs, its latest heartbeat may still be from its previous
+  // process. The peer's state is then unknown.
   const bool is_peer_arriving = detector_.peer() == nullptr && detector_.IsPeerArriving();
   const bool is_state_unknown = is_peer_arriving || detector_.HearsIncompatiblePeer();
   const bool is_peer_live = detector_.peer() != nullptr || detector_.IsPeerBusy() || is_state_unknown;
@@ -152,9 +166,10 @@ absl::Status Failover::Force() {
     const std::string& node_id = detector_.latest().sender.node_id;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
-        absl::StrCat("cannot force the node to serve alone: ", node_id.empty() ? "its peer" : node_id,
-                     has_loss ? " has the data that is left; force that node"
-                              : " still answers; wait until both are in sync, or stop that node for good"));
+        absl::StrCat(
+            "cannot force a failover: ", node_id.empty() ? "the peer" : node_id,
+            has_loss ? " has the remaining data; force that node instead"
+                     : " still responds; wait until both nodes are in sync, or stop that node permanently"));
   }
   const bool is_receiving = is_peer_live && replicator_->members().CanCompletePartiallySynced();
   const auto is_answering = [this](const Peer& peer) { return replicator_->members().IsAnswering(peer); };
@@ -163,7 +178,8 @@ absl::Status Failover::Force() {
   const absl::Status status = abandons_copy_
                                   ? absl::OkStatus()
                                   : CheckReady(is_receiving ? Readiness::kFilling : replicator_->readiness());
-  // Without a witness, a force lasts only until the next claim.
+  // Without a witness, is_forced is cleared when the node gets its next claim. A node that already has a
+  // claim does not set the flag, because the flag would stay set and force a later claim.
   record_.is_forced |= status.ok() && (witness_ || !has_claim_);
   return status;
 }
@@ -175,16 +191,20 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   stepped_ms_ = alive_ms_ = now_ms;
   if (const std::optional<Heartbeat> unreadable = detector_.TakeUnreadable())
     control_->NoteUnreadable({unreadable->sender.node_id, unreadable->boot_id}, unreadable->dialect);
-  // Suppose that the primary keeps falling silent for just over the timeout. The replica would close its
-  // connections each time, but never get to claim. So it keeps following until it may claim.
+  // A replica regards its primary as lost only when it may try to take over, which is head_start_ms after the
+  // timeout. Otherwise, if the primary repeatedly fell silent for just over the timeout, the replica would
+  // close its client connections each time without ever taking over.
   detector_.Update(now_ms, /*grace_ms=*/state_.role == Role::kReplica ? options_.head_start_ms() : 0);
-  // An incompatible primary cannot tell this node that it has dropped it.
+  // A primary that runs an incompatible release cannot report a drop, so assume that it has dropped this
+  // node.
   if (primary() == nullptr && detector_.peer() == nullptr && detector_.HearsIncompatiblePeer())
-    is_admitted_ = false;
+    is_in_sync_set_ = false;
   state_.service_level = service_level;
   if (std::exchange(abandons_copy_, false)) {
-    report_.Log("goes on with only a part of the data, because an operator has forced it during its copy",
-                Severity::kWarning);
+    report_.Log(
+        "continuing with only part of the data, because an operator forced a failover during the initial "
+        "sync",
+        Severity::kWarning);
     control_->AbandonCopy();
     record_.has_abandoned_copy = true;
   }
@@ -192,16 +212,17 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   UpdateLoss();
   if (replicator_->IsIncarnationDecided()) Decide();
   UpdateInSync();
-  // This comes after Decide, so that a node which has just become a replica ignores a late grant.
+  // Runs after Decide, so that a node which has just become a replica ignores a claim that the witness grants
+  // late.
   PursueClaim();
   UpdateInSync();
-  AcceptOrphanedParts();
+  AcceptUnfinishedSyncs();
   LeaveNewStore();
   NoteMissedWrites();
   ConfigureReplicator();
   control_->SetAuthority(authority());
   const Contact* const peer = detector_.peer();
-  const bool is_needed = is_admitted_ && peer != nullptr && !peer->state().is_stopping;
+  const bool is_needed = is_in_sync_set_ && peer != nullptr && !peer->state().is_stopping;
   has_stopped_ = state_.is_stopping && !is_needed;
   UpdateRoute();
   control_->SetExpiryDuty(expiry_duty());
@@ -210,35 +231,41 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
 
 void Failover::NoticePause(uint64_t now_ms) {
   const bool is_long = now_ms >= alive_ms_ + options_.long_pause_ms();
-  if (!is_long || !is_admitted_ || state_.epoch.in_sync.size() < 2) return;
+  if (!is_long || !is_in_sync_set_ || state_.epoch.in_sync.size() < 2) return;
   if (!woke_ms_) {
-    report_.Log(absl::StrCat("has stood still for ", now_ms - alive_ms_,
-                             " ms, and asks the other members whether it is still in sync"));
+    report_.Log("this node was paused; asking the other members whether it is still in sync", Severity::kNote,
+                {{"pause_ms", absl::StrCat(now_ms - alive_ms_)}});
   }
   woke_ms_ = now_ms;
 }
 
-// Whether the contact has heard from this node since its pause. A heartbeat that has waited in a buffer
-// during the pause proves nothing.
+// Whether the peer has echoed a heartbeat that this node sent after its latest long pause. An older echo may
+// have waited in a socket buffer during the pause, and proves nothing.
 bool Failover::HasFreshEcho(const Contact& contact) const {
   return contact.latest.heard.sent_ms >= woke_ms_.value_or(0);
 }
 
-// | the node                                           | is in sync | because                           |
-// | was not admitted since its start, or was dropped   | no         | it may lack acknowledged writes   |
-// | has woken from a long pause, and has no fresh news | no         | its peer may have gone on alone   |
-// | is in the middle of a catch-up, as a candidate is  | no         | it may have half of a transaction |
-// | otherwise                                          | yes        |                                   |
+// Decides whether this node is in sync, that is, whether it could safely take over from its peer.
+//
+// | the node                                               | in sync | because                            |
+// | has not joined the in-sync set since its start         | no      | it may lack acknowledged writes    |
+// | was dropped from the in-sync set                       | no      | it may lack acknowledged writes    |
+// | has resumed after a long pause, and has no fresh echo  | no      | its peer may have failed over      |
+// | is in the middle of a catch-up, as a candidate may be  | no      | it may have half of a transaction  |
+// | otherwise                                              | yes     |                                    |
 void Failover::UpdateInSync() {
-  state_.is_in_sync = is_admitted_ && !woke_ms_ && replicator_->data().HasWholeEvents(state_.epoch.primary);
+  state_.is_in_sync =
+      is_in_sync_set_ && !woke_ms_ && replicator_->data().HasWholeEvents(state_.epoch.primary);
 }
 
-// A catch-up can leave half of a transaction, so a replica refuses one until it has learned that it is
-// dropped. But a candidate must accept one from its voter, and every node must finish one that has begun.
+// An interrupted catch-up can leave half of a transaction, and an in-sync replica may have to take over at
+// any time. So such a replica refuses catch-ups until it has learned that it was dropped. There are two
+// exceptions: a candidate must accept a catch-up from its voter, and every node must finish a catch-up that
+// has already begun.
 void Failover::ConfigureReplicator() {
   const Origin& origin = state_.epoch.primary;
   const bool stays_whole =
-      is_admitted_ && state_.leader != replicator_->me() && replicator_->data().HasWholeEvents(origin);
+      is_in_sync_set_ && state_.leader != replicator_->me() && replicator_->data().HasWholeEvents(origin);
   control_->RequireWholeEvents(stays_whole ? std::make_optional(origin) : std::nullopt);
   const std::vector<Peer>& peers = replicator_->peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
@@ -247,7 +274,8 @@ void Failover::ConfigureReplicator() {
   }
 }
 
-// Only the peer knows the address at which it reaches this node.
+// Gives the witness client the addresses of both nodes. A node learns its own address from its peer's
+// heartbeats, because only the peer knows at which address it reaches this node.
 void Failover::NoteAddresses() {
   if (!witness_) return;
   if (const std::string& own = detector_.latest().receiver_address; !own.empty()) record_.own_address = own;
@@ -256,11 +284,17 @@ void Failover::NoteAddresses() {
     witness_->set_addresses({record_.own_address, replicator_->peers()[*peer].address()});
 }
 
-// Suppose that two blank stores wait, and that the operator gives one node a backup or its old store. The
-// other node must then take the cluster id of that data. So it keeps its own one provisional while it waits.
+// Updates the flags for a new or blank store (loss.h), which end once the node serves or is in sync.
 //
-// Suppose that two blank stores begin while the witness does not answer. The primary stops being blank before
-// its replica gets in sync. So each node notes such a start from the election on.
+// Suppose that both nodes have blank stores and wait, and that the operator then gives one node a backup or
+// its old store. The other node must adopt the cluster id of that data, which is possible only while its own
+// id is provisional. So a waiting node with a new store does not make its id final.
+//
+// Suppose that two blank stores start serving while the witness does not answer. If the witness later reports
+// an earlier pair at the same addresses, the status must warn the operator that the data of that pair is
+// missing (WitnessStatus::knows_earlier_pair). has_begun_blank_ remembers such a start. Each node sets that
+// flag as early as the election: the primary's store stops being blank as soon as it serves, and the replica
+// could then no longer see that both stores were blank.
 void Failover::LeaveNewStore() {
   if (state_.is_store_blank) {
     has_begun_blank_ |= detector_.latest().state.is_store_blank && witness_ && witness_->has_failed();
@@ -271,11 +305,15 @@ void Failover::LeaveNewStore() {
   control_->HoldClusterId(witness_ && state_.is_store_new && waits);
 }
 
-// Sets the loss for which this node waits: its own, or else its peer's. After a restart, the stored loss
-// stays until the peer is heard. The first echo follows this, so a new peer never sees an older result.
+// Sets pending_loss_, the data loss that keeps this node from serving: the loss that this node has detected,
+// or else the one that its peer reports. After a restart, the stored loss applies until a heartbeat of the
+// peer arrives. When the peer restarts, this node runs this function before it first echoes a heartbeat of
+// the new process. So in a heartbeat with an echo, the reported loss already takes the receiver's current
+// store into account.
 //
-// Suppose that A has lost its store during a full Sync to B, starts empty, and ends its wait before B
-// returns. A is then no longer new, but it must stop for B's mix of old and new data, too.
+// A node adopts its peer's loss even if its own store is not new. Suppose that A loses its store during a
+// full Sync to B, starts empty, and serves before B returns. A's store is then no longer new, but A must
+// still stop serving, because B has a mix of old and new data.
 void Failover::UpdateLoss() {
   state_.loss = FindOwnLoss();
   const Heartbeat& peer = detector_.latest();
@@ -288,25 +326,30 @@ void Failover::UpdateLoss() {
   record_.loss = pending_loss_ == Loss::kUnknown ? Loss::kNone : pending_loss_;
 }
 
-// A node that serves has already shown its data to clients, so it reports no loss and goes on. The exception
-// is an orphaned full Sync, because even a primary shows no data during a full Sync.
+// Returns the data loss that this node detects in its own store. A node that is serving has already shown its
+// data to clients, so it is too late to stop: the node reports no loss and continues. The exception is a full
+// Sync that no node can finish, because even a primary shows no data while it has only a part of a full Sync.
 Loss Failover::FindOwnLoss() const {
   if (record_.is_forced) return Loss::kNone;
-  if (control_->HasOrphanedFullSync()) return Loss::kRestOfSync;
+  if (control_->HasUnfinishableFullSync()) return Loss::kRestOfSync;
   if (MayServe() || !detector_.latest().state.is_store_new) return Loss::kNone;
   return FindLossBesideNewStore({*replicator_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
 }
 
-// A peer that has just started has no incarnation until it knows whether its disk is the one that was in
-// sync. Until then, this node ignores its fence and its claims. The loop lets a new role step at once.
+// Adopts the peer's fence, and runs the step of the current role. If that step changes the role, the new role
+// runs its step immediately.
+//
+// A peer that has just started has no incarnation until it knows whether its store is up to date. Until then,
+// this node ignores the peer's `fence` and `claims`.
 void Failover::Decide() {
   if (const Contact* const peer = detector_.peer(); peer != nullptr && peer->origin().incarnation != 0) {
     SettleUnconfirmed(*peer);
     RaiseFence(peer->state().fence, peer->state().claims);
   }
-  // During a large undo, the node may have half of a transaction. So it neither follows nor votes.
+  // During a large rollback, the node may have half of a transaction, so it neither follows a primary nor
+  // votes.
   if (replicator_->data().IsUndoing()) {
-    if (state_.role != Role::kWaiting) BecomeWaiting("it undoes its unacknowledged writes");
+    if (state_.role != Role::kWaiting) BecomeWaiting("this node is rolling back its unacknowledged writes");
     return;
   }
   for (size_t before = std::variant_npos; std::exchange(before, role_.index()) != role_.index();) {
@@ -315,20 +358,23 @@ void Failover::Decide() {
   }
 }
 
-// An unconfirmed write stays in the undo log, in every role and across restarts, until:
+// Confirms or rolls back the writes in the undo log, based on the peer's state. An unconfirmed write stays in
+// that log, in every role and across restarts, until one of these events:
 //
-// | the peer has it          | it is confirmed, because the peer cannot serve without it any more |
-// | this node gets a claim   | it is confirmed; see ServeAlone                                    |
-// | the peer has a new claim | it is undone, before this node adopts the peer's fence             |
+// | event                    | the write is                                                  |
+// | the peer has the write   | confirmed, because it would survive a failover to the peer    |
+// | this node gets a claim   | confirmed; see ServeAlone                                     |
+// | the peer has a new claim | rolled back, before this node adopts the peer's fence         |
 //
-// In a cut without a witness, both nodes get a claim, and stay primaries until their writes have merged.
+// During a network partition without a witness, both nodes get a claim (split brain). Both then remain
+// primaries until they have exchanged their writes.
 void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
   const bool have_both_served = has_claim_ && !witness_;
   if (peer.state().claims <= state_.claims || have_both_served) return control_->Confirm(kept);
   record_.has_missed_writes = true;
-  is_admitted_ = false;
-  if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has served alone"));
+  is_in_sync_set_ = false;
+  if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has run without a replica"));
   if (replicator_->data().HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(control_->Undo(kept));
   control_->Confirm(UINT64_MAX);
 }
@@ -366,11 +412,12 @@ bool Failover::HasBetterRankThan(const Contact& peer) const {
   return own > other || (own == other && replicator_->me().node_id < peer.node_id());
 }
 
-// A voter has adopted the candidate's fence, and runs no commands. So its version vector at the time of the
-// vote covers all writes that the candidate has to collect.
+// A candidate becomes the primary once it has all writes of its voter. The voter has adopted the candidate's
+// fence and runs no commands, so it makes no further writes. The candidate therefore waits only for the
+// version vector that the voter had at the time of the vote.
 //
-// Suppose that this node's disk is full, and that its healthy peer has voted while it was still starting.
-// This node can never store the voter's writes, so it gives way.
+// Suppose that this node's disk is full, and that its healthy peer voted for it while that peer was still
+// starting. This node can never store the voter's writes, so it withdraws its candidacy.
 void Failover::StepAs(Candidate* candidate) {
   const Contact* const peer = detector_.peer();
   const Origin self = replicator_->me();
@@ -387,9 +434,10 @@ void Failover::StepAs(Candidate* candidate) {
 }
 
 void Failover::StepAs(Voter*) {
-  // Suppose that the candidate wins, and that its catch-up overtakes the heartbeat with its new epoch. That
-  // epoch has no in-sync replica yet, so this node is no longer admitted.
-  if (!replicator_->data().HasWholeEvents(state_.leader)) is_admitted_ = false;
+  // Suppose that the candidate has won, and that a catch-up from it arrives before the heartbeat that
+  // announces its new epoch. A new primary starts with only itself in the in-sync set. So once this node has
+  // a part of that catch-up, it knows that it is no longer in the set.
+  if (!replicator_->data().HasWholeEvents(state_.leader)) is_in_sync_set_ = false;
   const Contact* const peer = detector_.peer();
   if (!HasRole(peer, Role::kCandidate) || peer->origin() != state_.leader) Become<Waiting>({});
 }
@@ -403,8 +451,11 @@ void Failover::StepAs(Replica*) {
                              peer != nullptr ? "has stepped down" : detector_.WhyUnreached()));
 }
 
-// Suppose that this node has restarted. The primary drops it from the epoch before it echoes the new process.
-// So an epoch that includes this node admits the present process, not an earlier one.
+// Follows the peer, which is the primary, and adopts its epoch. `is_new`: this node was not yet its replica.
+//
+// An epoch that includes this node always refers to this node's current process. A restarted node follows its
+// primary only after the primary has echoed one of its new heartbeats, and the primary drops the old process
+// from the epoch before sending that echo.
 void Failover::Follow(const Contact& peer, bool is_new) {
   const ElectionState& other = peer.state();
   if (is_new) Become<Replica>(other.leader, Replica{detector_.running_ms()});
@@ -412,25 +463,26 @@ void Failover::Follow(const Contact& peer, bool is_new) {
       other.epoch.primary == state_.epoch.primary && other.epoch.number < state_.epoch.number;
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
   if (has_changed && state_.epoch.in_sync.size() > 1) new_link_ms_.reset();  // The peer has returned.
-  is_admitted_ = state_.epoch.Includes(replicator_->me());
+  is_in_sync_set_ = state_.epoch.Includes(replicator_->me());
   if (other.is_in_sync && HasFreshEcho(peer)) woke_ms_.reset();
   record_.primary_timeout_ms = peer.latest.timeout_ms;
-  if (is_new || has_changed) report_.SayEpoch(state_.epoch, absl::StrCat("as ", peer.node_id(), " reports"));
+  if (is_new || has_changed) report_.SayEpoch(state_.epoch, absl::StrCat("reported by ", peer.node_id()));
 }
 
 // The primary.
 
 void Failover::StepAs(Primary* primary) {
   if (state_.leader != replicator_->me()) {
-    is_admitted_ = false;
-    return BecomeWaiting("its store has taken a new name");
+    is_in_sync_set_ = false;
+    return BecomeWaiting("this node's store has a new identity");
   }
-  // With an unknown loss, the primary stays at first, because the witness usually answers within a moment.
-  // Once it refuses its clients, it steps down, so that its replica refuses them, too.
+  // A pending loss makes the primary step down. With Loss::kUnknown the primary keeps its role at first,
+  // because the witness usually answers within a moment. Once the primary has begun to refuse its own
+  // clients, it steps down, so that the replica stops forwarding clients and refuses them, too.
   if (pending_loss_ != Loss::kNone &&
       (pending_loss_ != Loss::kUnknown || route_.kind == Route::Kind::kRefuse)) {
-    is_admitted_ = false;
-    return BecomeWaiting("acknowledged writes may have gone with a lost store");
+    is_in_sync_set_ = false;
+    return BecomeWaiting("acknowledged writes may have been lost with a store");
   }
   using enum InSyncSet::Rejoin;
   const bool needs_replica = !MayServe() && route_.kind != Route::Kind::kExecute;
@@ -438,8 +490,8 @@ void Failover::StepAs(Primary* primary) {
                                                       : needs_replica                 ? kAtOnce
                                                                                       : kAfterDelay);
   if (MayBeReplaced(*primary)) {
-    is_admitted_ = false;
-    return BecomeWaiting(absl::StrCat("it has stood still, and ", why));
+    is_in_sync_set_ = false;
+    return BecomeWaiting(absl::StrCat("this node was paused, and ", why));
   }
   if (!why.empty()) BeginEpoch(NextNumber(), why);
   ConfirmWrites();
@@ -449,8 +501,9 @@ void Failover::StepAs(Primary* primary) {
   if (peer != nullptr) ConsiderResigning(*peer, primary);
 }
 
-// Returns whether the primary has lost its in-sync replica after a long pause, before that replica has
-// followed it again. The replica may have served in the meantime.
+// Returns whether the replica may have taken over while this primary was paused. That is the case if the
+// replica leaves the in-sync set after a long pause of this node, before a fresh echo has shown that it still
+// follows this node.
 bool Failover::MayBeReplaced(const Primary& primary) {
   if (!woke_ms_) return false;
   if (primary.in_sync_set.state() != FollowerState::kInSync) return true;
@@ -460,7 +513,9 @@ bool Failover::MayBeReplaced(const Primary& primary) {
   return false;
 }
 
-// Without a claim, only the peer confirms writes; see SettleUnconfirmed. REQUIRES: the node is the primary.
+// Decides whether new writes go into the undo log. A primary with a claim also confirms logged writes here.
+// Without a claim, a write is confirmed only once the peer has it; see SettleUnconfirmed. REQUIRES: the node
+// is the primary.
 void Failover::ConfirmWrites() {
   const InSyncSet& in_sync_set = primary()->in_sync_set;
   control_->LogUndoableWrites(!has_claim_ || in_sync_set.state() != FollowerState::kOut);
@@ -470,21 +525,24 @@ void Failover::ConfirmWrites() {
 void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
   const ElectionState& other = peer.state();
   if (other.role == Role::kPrimary) {
-    // Suppose that the peer's epoch still includes this node, or that the peer has missed a claim. The peer
-    // is then the deposed primary, and steps down as soon as it notices that.
+    // The other primary is deposed if its epoch still includes this node, or if it has not yet heard of this
+    // node's latest claim. A deposed primary steps down as soon as it learns of the failover, so this node
+    // does nothing.
     const bool is_deposed = other.epoch.Includes(replicator_->me()) || other.claims < state_.claims;
     if (!is_deposed) ConsiderOtherPrimary(peer, primary);
   } else if (state_.is_stopping && !other.is_stopping) {
-    // The successor can serve alone only once the witness's record names it.
-    if (!HasInSyncPeer() || !AwaitsRelease()) Resign("", "it is stopping", primary);
+    // Delay the handover until the witness's record names the replica. Otherwise the replica could not get a
+    // claim after this node has stopped.
+    if (!HasInSyncPeer() || !AwaitsRelease()) Resign("", "this node is stopping", primary);
   } else if (other.service_level > state_.service_level && !other.is_stopping && other.loss == Loss::kNone &&
              (state_.epoch.Includes(peer.origin()) || state_.service_level == ServiceLevel::kUnready)) {
-    Resign(peer.node_id(), "it is full, damaged or lacks data", primary);
+    Resign(peer.node_id(), "this node has a full disk, a corrupt store or missing data", primary);
   }
 }
 
-// After a cut, both nodes can be primaries. A primary yields once its peer nearly has its writes. If that
-// holds for both, the higher id yields. If both yield all the same, an election follows.
+// Resolves a split brain, in which both nodes are primaries after a network partition. A primary steps down
+// once the other one has nearly all of its writes. If that holds for both, the one with the higher node id
+// steps down. If both step down nevertheless, an election follows.
 void Failover::ConsiderOtherPrimary(const Contact& other, Primary* primary) {
   const uint64_t now_ms = detector_.running_ms();
   if (!primary->own_lag) {
@@ -494,9 +552,9 @@ void Failover::ConsiderOtherPrimary(const Contact& other, Primary* primary) {
   LagMeter& own = *primary->own_lag;
   own.Update(now_ms, own.target().IsCoveredBy(replicator_->version_vector()), other.latest.version_vector);
   const bool has_higher_id = other.node_id() < replicator_->me().node_id;
-  const bool should_yield = has_higher_id || own.RoundMs(now_ms) >= kFarBehindMs || !state_.MayStand();
-  if (should_yield && primary->in_sync_set.IsPeerClose() && other.state().MayStand())
-    Resign(other.node_id(), "that node is a primary, too, and nearly has all writes", primary);
+  const bool should_step_down = has_higher_id || own.RoundMs(now_ms) >= kFarBehindMs || !state_.MayStand();
+  if (should_step_down && primary->in_sync_set.IsPeerClose() && other.state().MayStand())
+    Resign(other.node_id(), "that node is also a primary, and has nearly all writes", primary);
 }
 
 void Failover::Resign(std::string successor, std::string why, Primary* primary) {
@@ -505,8 +563,8 @@ void Failover::Resign(std::string successor, std::string why, Primary* primary) 
       .successor = std::move(successor), .why = std::move(why), .since_ms = detector_.running_ms()};
 }
 
-// The primary steps down once its clients have their replies and its successor has its writes. An ordinary
-// election follows, unless the successor is a primary already.
+// Continues a handover. The primary steps down once its clients have their replies and its successor has all
+// of its writes. An ordinary election follows, unless the successor is already a primary.
 void Failover::ContinueResignation(Primary* primary) {
   Resignation& resignation = *primary->resignation;
   const uint64_t elapsed_ms = detector_.running_ms() - resignation.since_ms;
@@ -519,7 +577,7 @@ void Failover::ContinueResignation(Primary* primary) {
   const bool has_successor = !resignation.successor.empty();
   if (has_successor && (peer == nullptr || elapsed_ms > 5 * detector_.timeout_ms())) {
     report_.Say(
-        absl::StrCat("stays the primary, because ", resignation.successor, " has not received its writes"));
+        absl::StrCat("handover cancelled: ", resignation.successor, " has not received this node's writes"));
     primary->resignation.reset();
     ++route_.version;
     return;
@@ -529,8 +587,8 @@ void Failover::ContinueResignation(Primary* primary) {
   const Resignation done = resignation;
   Become<Waiting>({});
   state_.successor = done.successor;
-  election_reason_ = "its hand-over has found no other primary";
-  report_.Say(absl::StrCat("hands over", has_successor ? " to " : "", done.successor, ": ", done.why));
+  election_reason_ = "the handover found no other primary";
+  report_.Say(absl::StrCat("handing over", has_successor ? " to " : "", done.successor, ": ", done.why));
 }
 
 // Claims.
@@ -540,10 +598,10 @@ void Failover::PursueClaim() {
   if (HasInSyncPeer()) record_.is_forced = false;
   CompareWitnesses();
   if (witness_) {
-    AskWitness(ChooseAim());
+    AskWitness(ChooseIntent());
   } else {
-    aim_ = ChooseAim();
-    has_claim_ = aim_ == Aim::kClaim && DoesTimerGrantClaim();
+    intent_ = ChooseIntent();
+    has_claim_ = intent_ == Intent::kClaim && DoesTimerGrantClaim();
   }
   if (has_claim_ && !had_claim) ServeAlone();
   if (!has_claim_ && had_claim) ConfirmWrites();
@@ -552,76 +610,89 @@ void Failover::PursueClaim() {
   record_.has_claimed_last |= has_claim_;
 }
 
-// Suppose that A has a witness, and B has none. The record then misses the claims of B's timer, and that
-// timer ignores the claims of A. So one of the two *yields*: it begins no claim.
+// Prevents a split brain while only one node has a witness, as when an operator adds or removes the witness.
+// Suppose that A has a witness, and B has none. B would grant itself claims that the witness does not record,
+// and would ignore the claims of A. So one of the two nodes sets leaves_claims_to_peer, and does not try to
+// get a new claim:
 //
-// | node | yields from                                         | until                                   |
-// | A    | the first heartbeat without a witness               | it is in sync with a peer that has one  |
-// | B    | its start without its witness, or while it is new   | it is in sync, or A has none either     |
+// | node | sets the flag                                 | clears the flag                              |
+// | A    | when B's heartbeat shows no witness           | when it is in sync, and B has a witness, too |
+// | B    | when it restarts without its former witness,  | when it is in sync, or when A has no witness |
+// |      | or has a new store                            | either                                       |
 //
-// B gets in sync only after A has stored that it yields, and has ended its claim. So one always yields.
+// B gets in sync only after A has stored its flag and has ended its claim. So at least one node always has
+// the flag set.
 void Failover::CompareWitnesses() {
-  bool& yields = record_.yields_to_peer;
+  bool& leaves_claims = record_.leaves_claims_to_peer;
   if (const Heartbeat& peer = detector_.latest(); peer.boot_id != 0) {
     const bool is_mixed = witness_.has_value() == peer.state.witness.url.empty();
-    yields = witness_ ? is_mixed || (yields && !HasInSyncPeer())
-                      : is_mixed && (yields || state_.is_store_new) && !HasInSyncPeer();
+    leaves_claims = witness_ ? is_mixed || (leaves_claims && !HasInSyncPeer())
+                             : is_mixed && (leaves_claims || state_.is_store_new) && !HasInSyncPeer();
   }
-  if (record_.is_forced || (!witness_ && replicator_->members().count() == 1)) yields = false;
+  if (record_.is_forced || (!witness_ && replicator_->members().count() == 1)) leaves_claims = false;
 }
 
+// Decides whether this node tries to get a claim, releases its claim, or only watches the witness's record.
 // The first row that applies decides:
 //
-// | the node                                      | it                                              |
-// | is the primary, and its peer is in sync       | releases                                        |
-// | gives a lease, or yields and has no claim     | watches                                         |
-// | is the primary                                | claims, unless its peer is about to get in sync |
-// | was deaf, or knows of a loss                  | watches                                         |
-// | stops or lacks data, or its peer is only busy | watches                                         |
-// | hears an incompatible peer, without a witness | watches                                         |
-// | has given a lease that may still last         | watches                                         |
-// | is a dropped replica                          | claims, unless it has only just returned        |
-// | otherwise                                     | claims, unless its election has only just begun |
+// | the node                                              | action                                        |
+// | is the primary, and its peer is in sync               | release                                       |
+// | grants a lease as an in-sync replica                  | watch                                         |
+// | has leaves_claims_to_peer set, and has no claim       | watch                                         |
+// | is the primary                                        | claim, unless its peer is almost in sync      |
+// | had suspended its heartbeats, or knows of a data loss | watch                                         |
+// | hears from an incompatible peer, and has no witness   | watch                                         |
+// | is stopping or not ready, or its peer is merely busy  | watch                                         |
+// | has granted a lease that may still be valid           | watch                                         |
+// | is a replica that was dropped                         | claim, unless it has only just returned       |
+// | otherwise                                             | claim, unless an election has only just begun |
 //
-// Suppose that the links of a primary flap or are very slow: its heartbeats still arrive, but its calls to
-// the witness fail. Its dropped replica must then take over. It wins only if that primary has no claim.
-Failover::Aim Failover::ChooseAim() const {
-  const auto claim_unless = [](bool waits) { return waits ? Aim::kWatch : Aim::kClaim; };
+// A dropped replica tries to get a claim although it still reaches its primary. Suppose that the primary's
+// links flap or are very slow: its heartbeats still arrive, but its calls to the witness fail. The replica
+// must then take over. The witness grants that claim only if the primary has none.
+Failover::Intent Failover::ChooseIntent() const {
+  const auto claim_unless = [](bool waits) { return waits ? Intent::kWatch : Intent::kClaim; };
   const uint64_t now_ms = detector_.running_ms();
-  if (primary() != nullptr && HasInSyncPeer()) return Aim::kRelease;
-  if (state_.GivesLease(replicator_->me()) || (record_.yields_to_peer && !has_claim_)) return Aim::kWatch;
+  if (primary() != nullptr && HasInSyncPeer()) return Intent::kRelease;
+  if (state_.GivesLease(replicator_->me()) || (record_.leaves_claims_to_peer && !has_claim_))
+    return Intent::kWatch;
   if (primary() != nullptr) {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
-    return claim_unless(aim_ != Aim::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
+    return claim_unless(intent_ != Intent::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
-  if (detector_.WasDeaf() || record_.loss != Loss::kNone || AwaitsIncompatiblePeer()) return Aim::kWatch;
+  if (detector_.WereHeartbeatsSuspended() || record_.loss != Loss::kNone || AwaitsIncompatiblePeer())
+    return Intent::kWatch;
   if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
-    return Aim::kWatch;
+    return Intent::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
   if (lease_given_ms_ && now_ms < *lease_given_ms_ + timeout_ms + options_.head_start_ms())
-    return Aim::kWatch;
-  // A new primary may wait as long as its lease before its own claim.
+    return Intent::kWatch;
+  // A new primary can wait for the duration of a lease before it tries to get a claim. The replica waits
+  // longer, so that the primary gets the claim first.
   const uint64_t patience_ms = timeout_ms / 2 + options_.head_start_ms();
   if (const Replica* const replica = std::get_if<Replica>(&role_))
     return claim_unless(record_.is_forced || now_ms < replica->since_ms + patience_ms);
   return claim_unless(detector_.peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
 }
 
-// A claim at the witness locks the peer out. So a node begins no attempt while it stops or lacks data, or
-// while it may have half of a transaction.
-void Failover::AskWitness(Aim aim) {
+// Runs one step of the witness client. Once the witness has granted a claim, the peer cannot get one, so a
+// claim for a node that cannot serve would stop the whole pair. A node therefore does not begin to ask for a
+// claim while it is stopping or not ready, or while it may have half of a transaction.
+void Failover::AskWitness(Intent intent) {
   witness_->set_forced(record_.is_forced);
-  const bool goes_on = primary() != nullptr && aim_ == Aim::kClaim;
+  const bool goes_on = primary() != nullptr && intent_ == Intent::kClaim;
   const bool may_begin = state_.MayStand() && (HasWholeTransactions() || record_.is_forced);
-  aim_ = aim == Aim::kClaim && !goes_on && !may_begin ? Aim::kWatch : aim;
-  if (std::string warning = witness_->Step(aim_); !warning.empty())
+  intent_ = intent == Intent::kClaim && !goes_on && !may_begin ? Intent::kWatch : intent;
+  if (std::string warning = witness_->Step(intent_); !warning.empty())
     report_.Log(std::move(warning), Severity::kWarning);
   has_claim_ = witness_->has_claim();
   state_.witness.incarnation = witness_->state().incarnation;
 }
 
-// Suppose that A is cut off, while B has the witness's claim and extends a hash. If A gave B up, it would
-// remove the hash at its old expiry, and the removal would end the hash at B, too.
+// Returns how far this node may remove expired values and tombstones without waiting for its peer. A node
+// without a claim must always wait for its peer. Suppose that A is partitioned away, while B has the
+// witness's claim and extends the expiry of a hash. If A stopped waiting for B, it would remove the hash at
+// its old expiry, and that removal would later delete the hash on B, too.
 Authority Failover::authority() const {
   if (!has_claim_) return Authority::kNone;
   return witness_ ? Authority::kSole : Authority::kShared;
@@ -634,16 +705,22 @@ ExpiryDuty Failover::expiry_duty() const {
   return serves || replicator_->members().count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
 }
 
-// Nothing stops two timers from granting a claim. So the first row that applies decides:
+// Decides whether a node without a witness grants itself a claim. Nothing prevents both nodes from doing so,
+// which would be a split brain. So a node waits in the cases where waiting makes a split brain or a loss of
+// writes less likely. The first row that applies decides:
 //
-// | the node                                 | gets its claim                                              |
-// | is the primary or forced, or has no peer | at once                                                     |
-// | reaches its peer, and lacks the vote     | never                                                       |
-// | is in sync                               | at once                                                     |
-// | has the vote                             | after wait_ms, if it is too full or slow to get the writes  |
-// | has a peer that begins to answer Syncs   | not in the first timeout, because a heartbeat is on its way |
-// | has served alone, and has then restarted | at once                                                     |
-// | may lack acknowledged writes             | once it has listened for its peer for wait_ms               |
+// | the node                                     | gets its claim                                           |
+// | is the primary or forced, or has no peer     | immediately                                              |
+// | has a new store, with awaits_first_sync      | never                                                    |
+// | reaches its peer, but does not have its vote | never                                                    |
+// | is in sync                                   | immediately                                              |
+// | has its peer's vote                          | after wait_ms, if its service level is below kNormal     |
+// | has a peer that just began to answer Syncs   | not within one timeout, because a heartbeat will follow  |
+// | served without a replica before its restart  | immediately                                              |
+// | may be missing acknowledged writes           | after it has listened for its peer for wait_ms           |
+//
+// A candidate below kNormal, for example with a full disk, may never manage to collect the writes of its
+// voter, so it cannot count on winning the election.
 bool Failover::DoesTimerGrantClaim() const {
   if (primary() != nullptr || record_.is_forced || replicator_->members().count() == 1) return true;
   if (AwaitsFirstSync()) return false;
@@ -652,7 +729,7 @@ bool Failover::DoesTimerGrantClaim() const {
     return false;
   if (state_.is_in_sync) return true;
   const auto has_waited_since = [this](uint64_t since_ms) {
-    since_ms = std::max({since_ms, leaderless_since_ms_, detector_.able_since_ms()});
+    since_ms = std::max({since_ms, leaderless_since_ms_, detector_.listening_since_ms()});
     return detector_.running_ms() - since_ms >= options_.wait_ms;
   };
   if (peer != nullptr) return state_.service_level != ServiceLevel::kNormal && has_waited_since(0);
@@ -663,24 +740,29 @@ bool Failover::HasServedAloneLast() const {
   return state_.epoch.in_sync == std::vector{replicator_->me()};
 }
 
-// When a node was admitted, it had the transactions of all earlier primaries. So only those of the present
-// primary can be incomplete. Any other node has to check all origins.
+// Whether the store has no partial transaction from an unfinished catch-up. A node in the in-sync set had all
+// transactions of earlier primaries when it joined, so only those of the current primary can be incomplete.
+// Any other node has to check all origins.
 bool Failover::HasWholeTransactions() const {
-  if (is_admitted_) return replicator_->data().HasWholeEvents(state_.epoch.primary);
+  if (is_in_sync_set_) return replicator_->data().HasWholeEvents(state_.epoch.primary);
   return absl::c_all_of(replicator_->data_state().received, [this](const VersionVector::Entry& entry) {
     return replicator_->data().HasWholeEvents(entry.first) ||
            entry.second <= record_.accepted_parts.At(entry.first);
   });
 }
 
-// Suppose that a primary loses its disk in the middle of this node's catch-up. No node can complete that
-// catch-up. Once this node is in sync again, the parts belong to the data, and must not bar its later claims.
-void Failover::AcceptOrphanedParts() {
+// Once this node is in sync, accepts the writes of unfinished Syncs as regular data. Suppose that a primary
+// lost its disk while it was sending this node a catch-up. No node can finish that catch-up, so its writes
+// would forever count as a partial transaction (HasWholeTransactions), and keep this node from getting a
+// claim.
+void Failover::AcceptUnfinishedSyncs() {
   if (!state_.is_in_sync) return;
-  if ((MayServe() || HasInSyncPeer()) && control_->HasOrphanedFullSync()) {
-    report_.Log("goes on with a mix of old and new data, because no node has the rest of its full Sync",
-                Severity::kWarning);
-    control_->AbandonOrphanedFullSync();
+  if ((MayServe() || HasInSyncPeer()) && control_->HasUnfinishableFullSync()) {
+    report_.Log(
+        "continuing with a mix of old and new data, because no node has the rest of the interrupted full "
+        "Sync",
+        Severity::kWarning);
+    control_->AcceptUnfinishableFullSync();
   }
   for (const auto& [origin, counter] : replicator_->data().PartiallySynced()) {
     if (origin != detector_.latest().sender) record_.accepted_parts.Raise(origin, counter);
@@ -695,22 +777,29 @@ void Failover::ServeAlone() {
   if (is_primary) {
     ConfirmWrites();
   } else if (record_.is_forced) {
-    BecomePrimary("an operator has forced it");
+    BecomePrimary("an operator forced a failover");
   } else if (state_.role == Role::kReplica) {
-    BecomePrimary(absl::StrCat(state_.leader.node_id, " has dropped it, but may not serve alone"));
+    BecomePrimary(
+        absl::StrCat(state_.leader.node_id,
+                     " dropped this node from the in-sync set, but is not allowed to run without a replica"));
   } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replicator_->members().count() == 1) {
     BecomePrimary(election_reason_);
   } else {
     BecomePrimary(
-        "it has waited in vain for other members, so acknowledged writes may be missing until they merge",
+        "timed out waiting for the other members, so acknowledged writes may be missing until they merge",
         Severity::kWarning);
   }
   if (record_.is_forced) {
     report_.Say(
-        "serves alone, because an operator has forced it; the other node may return only with an empty disk",
+        "running without a replica, because an operator forced a failover; bring the other node back only "
+        "with an empty disk",
         Severity::kWarning);
   } else if (witness_) {
-    report_.Say("serves alone, because the witness has agreed");
+    // During a normal start, the primary may get this consent just before its peer is in sync. The line of
+    // the new epoch already shows that there is no replica.
+    const bool is_routine = !report_.status().is_ready;
+    report_.Say("running without a replica, with the consent of the witness",
+                is_routine ? Severity::kRoutine : Severity::kNote);
   }
   record_.is_forced &= witness_.has_value();
 }
@@ -728,20 +817,20 @@ void Failover::Become(Origin leader, Arguments... arguments) {
   control_->LogUndoableWrites(false);
   ++route_.version;
   if (primary() != nullptr) return;
-  aim_ = Aim::kWatch;
+  intent_ = Intent::kWatch;
   has_claim_ = false;
   if (witness_) witness_->GiveUp();
 }
 
 void Failover::BecomeWaiting(std::string why) {
   Become<Waiting>({});
-  report_.Say(absl::StrCat("has no primary: ", why));
+  report_.Say(absl::StrCat("this node has no primary: ", why));
   election_reason_ = std::move(why);
 }
 
 void Failover::BecomePrimary(const std::string& why, Severity severity) {
   Become<Primary>(replicator_->me(), &options_, replicator_, &detector_);
-  is_admitted_ = true;
+  is_in_sync_set_ = true;
   woke_ms_.reset();
   ConfirmWrites();
   BeginEpoch(std::max(state_.fence, state_.epoch.number + 1), why, severity);
@@ -766,8 +855,9 @@ bool Failover::HasInSyncPeer() const {
   return state_.role == Role::kReplica && state_.is_in_sync;
 }
 
-// A primary that may not serve must not reply, and ending its lease suffices for that. It gets the lease back
-// only with a claim, or with a replica that has all earlier writes.
+// Returns which replies may be sent. A primary with neither a claim nor an in-sync replica must not reply, so
+// it reports an expired lease. It can reply again only with a claim, or with a replica that has all earlier
+// writes.
 Clearance Failover::clearance() const {
   if (primary() == nullptr) return Clearance();
   Clearance clearance = primary()->in_sync_set.clearance();
@@ -775,20 +865,24 @@ Clearance Failover::clearance() const {
   return clearance;
 }
 
-// A silent peer may be cut off rather than dead, and may accept writes. Only the lease rules that out.
+// A silent peer may be partitioned away rather than dead, and may be accepting writes. Only a valid lease
+// rules that out.
 bool Failover::HasAllWrites(uint64_t now_ms) const {
   if (replicator_->members().count() == 1) return true;
   return primary() != nullptr && primary()->in_sync_set.HasWritesOfReplica() &&
          now_ms < clearance().lease_ends_ms;
 }
 
-// With a witness, the peer undoes the writes that this node lacks, so they have no lasting effect.
+// With a witness, the peer will roll back any write that this node does not have, so such a write has no
+// lasting effect.
 bool Failover::KnowsAllRequests(uint64_t now_ms) const {
   return witness_ || HasAllWrites(now_ms);
 }
 
-// Suppose that the host of A loses power, and its store gets a new name. A record with the former name still
-// says that this store has all acknowledged writes. A record with any other name belongs to a successor.
+// Updates has_missed_writes from the witness's record. Suppose that this host loses power, and its store
+// therefore gets a new name. A record with the store's former name (recorded_store) still means that the
+// store has all acknowledged writes. A record without that name means that another store has served without
+// this one.
 void Failover::NoteMissedWrites() {
   if (witness_ && witness_->NamesAnyStore()) {
     if (witness_->NamesOwnStore(state_.witness.store)) record_.recorded_store = state_.witness.store;
@@ -797,15 +891,15 @@ void Failover::NoteMissedWrites() {
   if (MayServe() || HasInSyncPeer()) record_.has_missed_writes = false;
 }
 
-// The first row that applies decides:
+// Returns whether this node's data is recent enough for a backup. The first row that applies decides:
 //
-// | the node                                                     | is        |
-// | knows of a loss that no operator has accepted                | kOutdated |
-// | may serve, or is an in-sync replica                          | kCurrent  |
-// | follows a primary, or has learned that it has missed a claim | kOutdated |
-// | hears an incompatible peer, without a witness                | kOutdated |
-// | has not had the time to ask its peer and the witness         | kAsking   |
-// | otherwise                                                    | kCurrent  |
+// | the node                                                            | result    |
+// | knows of a data loss that no operator has accepted                  | kOutdated |
+// | may serve, or is an in-sync replica                                 | kCurrent  |
+// | follows a primary, or has learned that the pair served without it   | kOutdated |
+// | hears from an incompatible peer, and has no witness                 | kOutdated |
+// | has only just started, so its peer and the witness may still answer | kAsking   |
+// | otherwise                                                           | kCurrent  |
 Freshness Failover::freshness() const {
   if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) return Freshness::kOutdated;
   if (MayServe() || HasInSyncPeer()) return Freshness::kCurrent;
@@ -814,17 +908,19 @@ Freshness Failover::freshness() const {
   return detector_.running_ms() < options_.witness_call_ms() ? Freshness::kAsking : Freshness::kCurrent;
 }
 
-// Clients get errors if no timer will end their wait, or if an undo takes long. The groups of an undo are
-// long steps, so it does not use the running time.
+// Whether clients get errors instead of waiting for a primary. They do if no timeout will make this node the
+// primary, or if a rollback takes long. The rollback is timed by the monotonic clock, because a rollback runs
+// in long groups, and running time leaves out most of a long group.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
-  return (witness_ || record_.yields_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync() ||
+  return (witness_ || record_.leaves_claims_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync() ||
           AwaitsIncompatiblePeer()) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
 }
 
-// A primary that has just lost its peer keeps its connections, because a claim takes only a moment. A new one
-// runs no command before it may serve, so no two nodes ever have unconfirmed writes that the other lacks.
+// Decides what happens to client connections. A primary that has just lost its replica keeps executing
+// commands, because a claim takes only a moment. A newly elected primary runs no command until MayServe
+// holds, so the two nodes never both have unconfirmed writes that the other one is missing.
 void Failover::UpdateRoute() {
   const Contact* const peer = detector_.peer();
   const bool follows = state_.role == Role::kReplica;
@@ -838,7 +934,8 @@ void Failover::UpdateRoute() {
   } else if (primary() != nullptr && primary()->resignation) {
     route_.kind = primary()->resignation->writes ? Route::Kind::kWait : Route::Kind::kDrain;
   } else {
-    // No primary will come to a node that is not a member, so its clients get the error of that state.
+    // A node that is not a member will never have a primary. It executes commands anyway, so that they fail
+    // with an error which says that the node is not a member.
     const bool rejects = replicator_->readiness() == Readiness::kNotAMember;
     const bool goes_on = primary() != nullptr && before == Route::Kind::kExecute && !refuses;
     const bool executes = MayServe() || goes_on || rejects;
@@ -856,8 +953,8 @@ void Failover::UpdateReport() {
   const bool has_primary = is_serving || state_.role == Role::kReplica;
   const bool refuses = route_.kind == Route::Kind::kRefuse;
   const bool waits_for_timer = !witness_ && !has_primary && primary() == nullptr && !state_.is_in_sync &&
-                               MayStand() && !detector_.WasDeaf() && !AwaitsFirstSync() &&
-                               !AwaitsIncompatiblePeer() && !record_.yields_to_peer;
+                               MayStand() && !detector_.WereHeartbeatsSuspended() && !AwaitsFirstSync() &&
+                               !AwaitsIncompatiblePeer() && !record_.leaves_claims_to_peer;
   report_.Update({.state = state_,
                   .witness = witness_ ? &*witness_ : nullptr,
                   .has_primary = has_primary,
@@ -867,7 +964,7 @@ void Failover::UpdateReport() {
                   .refuses = refuses,
                   .loss = pending_loss_,
                   .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0,
-                  .yields_to_peer = record_.yields_to_peer,
+                  .leaves_claims_to_peer = record_.leaves_claims_to_peer,
                   .has_begun_blank = has_begun_blank_ && !state_.is_store_blank,
                   .freshness = freshness()});
 }
@@ -891,7 +988,9 @@ void Failover::WriteTo(Output* output) {
 // Heartbeats.
 
 std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
-  // After a long pause, the node may have been dropped. It sends no echo until a Step has noticed the pause.
+  // After a long pause, the primary may have dropped this node, so the node's state may be outdated. A new
+  // echo would tell the peer that this state still holds, so the node sends no new heartbeat until a Step has
+  // noticed the pause.
   if (kept_alive_ms_ >= alive_ms_ + options_.long_pause_ms()) return std::nullopt;
   if (!is_heartbeat_due_ && state_ == sent_state_ && alive_ms_ - sent_ms_ < options_.heartbeat_ms())
     return std::nullopt;
@@ -901,10 +1000,12 @@ std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
   sent_.reset();
   const std::optional<PeerIndex> index = detector_.OnlyPeer();
   if (!index) return std::nullopt;
-  // An incompatible peer has to hear this node during a long step, too.
+  // An incompatible peer gets heartbeats, too, so that it knows that this node is running even during a long
+  // group.
   const Peer& peer = replicator_->peers()[*index];
   if (!peer.has_answered() && !peer.incompatibility()) return std::nullopt;
-  // Otherwise a restarted peer would wait for this node's vote, and an undo on a full disk may never end.
+  // A node is silent during a rollback. Otherwise a restarted peer would wait for this node's vote, possibly
+  // forever, because a rollback on a full disk may never finish.
   if (replicator_->data().IsUndoing()) return std::nullopt;
   sent_ = {*index,
            {.sender = replicator_->me(),
@@ -930,10 +1031,10 @@ void Failover::AddEcho(Heartbeat* heartbeat) {
   if (peer != nullptr && state_.GivesLease(heartbeat->sender)) lease_given_ms_ = peer->reached_ms;
 }
 
-// The peer takes a new echo as proof that the state in the same heartbeat still holds. Suppose that this
-// state has changed but is not stored yet, or that the node has had a long pause since its latest Step. The
-// node then only repeats its latest heartbeat, with the old echo. That restarts the peer's timeout, which is
-// always safe, but it renews no lease.
+// The peer takes a new echo as proof that the state in the same heartbeat still holds. That proof would be
+// false if the state has changed but is not stored yet, or if this node has had a long pause since its latest
+// Step. In these cases, the node only repeats its previous heartbeat with the old echo. That restarts the
+// peer's timeout, which is always safe, but does not renew a lease.
 Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   Liveness liveness;
   const bool has_paused = now_ms >= alive_ms_ + options_.long_pause_ms();
@@ -958,12 +1059,14 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   return liveness;
 }
 
-// A returning peer needs several groups of this node to find its primary, so it cannot wait for a long
-// command. A lease that has only just lapsed is no reason to abort, because that happens on a busy machine.
+// A returning peer finds its primary only after this node has run several groups, so a long command must not
+// delay those groups. A lease that has only just expired is not a reason to abort the command, because short
+// gaps between leases are normal on a busy machine.
 const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
-  if (state_.is_stopping || (primary() != nullptr && primary()->resignation)) return "the primary hands over";
+  if (state_.is_stopping || (primary() != nullptr && primary()->resignation))
+    return "a handover is in progress";
   if (primary() == nullptr || replicator_->members().count() == 1) return nullptr;
-  if (now_ms >= alive_ms_ + options_.long_pause_ms()) return "the node has stood still";
+  if (now_ms >= alive_ms_ + options_.long_pause_ms()) return "the node was paused";
   const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * detector_.timeout_ms();
   if (!HasInSyncPeer() && (has_new_link || is_heartbeat_due_)) return "a member is returning";
   const bool is_replica_stopping = HasInSyncPeer() && detector_.latest().state.is_stopping;

@@ -1,7 +1,20 @@
-// Makes one or two nodes a pair: elects their primary, fences and undoes the writes of a former
-// one, and hands over. A node serves without its peer only with a *claim*, which a witness grants
-// (witness.h), or else the node's own timer. docs/reference/guarantees.md has the promises, and
-// docs/internals/protocol.md the rules.
+// The failover state machine of a pair (one or two nodes). It elects the primary, fences a former primary and
+// rolls back its unacknowledged writes, and performs handovers (planned switchovers).
+// docs/reference/guarantees.md lists the guarantees, and docs/internals/protocol.md explains the rules.
+//
+// Terms used in this folder:
+// - A *claim* is a node's permission to serve clients without its peer. The witness grants it (witness.h). In
+//   a pair without a witness, the node grants itself a claim after a timeout.
+// - An *epoch* is a numbered period with one primary and one in-sync set (heartbeat.h).
+// - The *fence* is the number of the latest election, like a term in Raft. Nodes with different fences
+//   exchange no writes.
+// - A *lease* lets the primary reply to clients for a short time after its in-sync replica has echoed one of
+//   its heartbeats. The replica does not try to take over during that time.
+// - The primary *drops* a replica when it removes that replica from the in-sync set (in_sync_set.h).
+// - A write is *unconfirmed* while a failover could still roll it back. The undo log lists such writes.
+// - A *Sync* is the message that carries writes between nodes. A *catch-up* sends a peer the writes that the
+//   peer is missing, and a *full Sync* sends all keys.
+// - A *group* is one iteration of the node's event loop (replication/group.h).
 //
 // | role      | becomes   | when                                                                |
 // | any other | Replica   | it reaches a primary                                                |
@@ -11,10 +24,12 @@
 // | any other | Primary   | it gets a claim                                                     |
 // | any other | Waiting   | it loses its peer or hands over, or the peer has served without it  |
 //
-// While a loss is pending (loss.h), the node neither stands for election nor takes a replica.
+// While the node knows of a possible data loss (loss.h), it neither stands for election nor accepts a
+// replica.
 //
-// RawNode runs this state machine in the groups of the replicator. A client's command or call may run only in
-// the version of the route in which it was admitted. Its proposal must be `is_undoable`.
+// RawNode runs this state machine once in each group. A client's command or call may run only if
+// Route::version has not changed since the node accepted the request. The request's Proposal must set
+// `is_undoable`.
 //
 // Pure; not thread-safe. Times are milliseconds of a monotonic clock that is above 0.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_H_
@@ -40,7 +55,7 @@
 
 namespace lamppost::kv {
 
-// The inputs that a host gives to the fail-over.
+// The inputs that a host of RawNode (node/raw_node.h) passes to Failover.
 class FailoverInputs {
  public:
   virtual ~FailoverInputs() = default;
@@ -48,16 +63,21 @@ class FailoverInputs {
   virtual void Receive(Heartbeat heartbeat) = 0;
   // REQUIRES: the node has a witness.
   virtual void Receive(WitnessAnswer answer) = 0;
-  // All clients of this route version have their replies; see Route::Kind::kDrain.
+  // Reports that all clients that connected in this route version have received their outstanding replies;
+  // see Route::Kind::kDrain.
   virtual void Drained(uint64_t route_version) = 0;
-  // Asks this node, the primary, to hand over. Its status shows the result. Succeeds without an effect if the
-  // node names itself. FAILED_PRECONDITION: NOT_PRIMARY, MEMBER_NOT_IN_SYNC.
+  // Starts a handover from this node, the primary, to the node `node_id`. Failover::status later shows the
+  // result. Succeeds without an effect if `node_id` is this node. FAILED_PRECONDITION: NOT_PRIMARY,
+  // MEMBER_NOT_IN_SYNC.
   virtual absl::Status HandOver(const std::string& node_id) = 0;
-  // Accepts a pending loss, and lets this node serve alone. Writes that only the peer has or had are missing
-  // then. With a witness, this holds whatever the record says, also after restarts, until a peer is in sync.
-  // FAILED_PRECONDITION (MEMBER_IS_LIVE): the peer answers, and this is not the node to force after a loss.
-  // Errors of CheckReady, also while the node still receives writes that the peer has. If the peer does not
-  // answer, a node that was copying from it goes on with the part that it has.
+  // Forces a failover: accepts a pending data loss (loss.h), and lets this node serve without a replica.
+  // Writes that only the peer has or had are then missing. With a witness, the node ignores the witness's
+  // record, also after restarts, until a peer is in sync. If the peer does not answer, a node that was in an
+  // initial sync from that peer continues with the data that it has received.
+  //
+  // Fails with FAILED_PRECONDITION (MEMBER_IS_LIVE) if the peer answers, unless a loss is pending and
+  // IsNodeToForce selects this node. Also fails with the errors of CheckReady, including while the node is
+  // still receiving writes from the peer.
   virtual absl::Status Force() = 0;
   // Begins an orderly shutdown: a primary hands over, and a replica leaves the in-sync set.
   virtual void Stop() = 0;
@@ -65,58 +85,67 @@ class FailoverInputs {
 
 class Failover final : public FailoverInputs {
  public:
-  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is damaged.
+  // Reads the stored epoch. Call it before the replicator's first group. DATA_LOSS: the record is corrupt.
   // The replicator must outlive the result. witness_url: empty without a witness.
   static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options,
                                                         const ReplicatorView* replicator,
                                                         PairControl* control, const StoreReader& store,
                                                         std::string witness_url = "");
 
-  // Inputs, within a group. They take effect with its Step.
+  // The inputs. Call them within a group; they take effect in that group's Step.
   void Receive(Heartbeat heartbeat) override;
   void Receive(WitnessAnswer answer) override { witness_->Receive(std::move(answer)); }
   void Drained(uint64_t route_version) override;
   absl::Status HandOver(const std::string& node_id) override;
   absl::Status Force() override;
   void Stop() override { state_.is_stopping = true; }
-  // Some node has opened a link to this one.
+  // Reports that another node has opened a connection to this node. That node may be the returning peer.
   void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
-  // The node has merged a rescue in this group. Its replica has to get in sync again.
+  // Reports that this node has merged writes from `lamppost rescue` in this group. The replica is missing
+  // these writes, so it has to get in sync again.
   void NoteRescue() {
     if (Primary* const primary = std::get_if<Primary>(&role_)) primary->in_sync_set.NoteRescue();
   }
 
-  // Call it once in each group except the first, after the inputs. service_level: from StateJudge.
+  // Makes all decisions that are due. Call it once in each group except the first, after the inputs.
+  // `service_level` comes from StateJudge.
   void Step(uint64_t now_ms, ServiceLevel service_level);
-  // Adds the stored state and the lines for the log.
+  // Adds the changed EpochRecord and the log lines to the group's output.
   void WriteTo(Output* output);
-  // Call these two once that state is on stable storage.
+  // Return the heartbeat and the witness call to send, if any. Call them only after the state from WriteTo is
+  // on stable storage.
   std::optional<OutgoingHeartbeat> TakeHeartbeat();
   std::optional<WitnessCall> TakeWitnessCall() { return witness_ ? witness_->TakeCall() : std::nullopt; }
-  // Returns the heartbeat that is due while a group takes long but makes progress. Call it at any time
-  // except during Step. It decides nothing, but may extend the lease.
+  // Keeps the peer from timing out while a group takes long but makes progress. KeepAlive returns the
+  // heartbeat that is due, if any. It changes no role, but may extend the lease. Call it at any time except
+  // during Step.
   struct Liveness {
     std::optional<OutgoingHeartbeat> heartbeat;
-    std::optional<uint64_t> lease_ends_ms;  // Publish it at once.
+    std::optional<uint64_t> lease_ends_ms;  // The new end of the lease. The host must publish it immediately.
   };
   Liveness KeepAlive(uint64_t now_ms);
-  // Returns why the next Step cannot wait for the end of a long command, or null. Call it after KeepAlive.
+  // Returns why a long-running command should be aborted so that the next Step can run, or null if the Step
+  // can wait. Call it after KeepAlive.
   const char* WhyStepIsDue(uint64_t now_ms) const;
   // How long the next group may wait for inputs.
   uint64_t NextTimeoutMs() const;
 
   const FailoverOptions& options() const { return options_; }
-  // A number above the counters of all writes of this node. That includes a merge, because the session of a
-  // read covers it. Never falls within a route version.
+  // The replication position of this primary: a number above the counters of all writes that this node has
+  // made, or 0 in any other role. These writes include the versions that this node creates to store the
+  // merged result of concurrent writes: a read can return such a version in the client's session, so the
+  // replica must have it, too. The position never decreases within a route version.
   uint64_t position() const { return primary() == nullptr ? 0 : primary()->in_sync_set.position(); }
+  // Which replies the primary may send now; see route.h.
   Clearance clearance() const;
-  // Whether this node has every write that the pair has taken so far: it is the only member, or a primary
-  // with an in-sync replica.
+  // Whether this node has every write that the pair has accepted so far. That holds if the node is the only
+  // member, or if it is the primary, has all writes of its in-sync replica, and holds a lease.
   bool HasAllWrites(uint64_t now_ms) const;
-  // Whether a write whose request id this node does not know can have had no lasting effect at the peer.
+  // Whether this node can safely run a retry whose request id it does not know. True if an earlier attempt
+  // cannot have had a lasting effect on the peer.
   bool KnowsAllRequests(uint64_t now_ms) const;
-  // The counter up to which this node's present writes survive a fail-over. UINT64_MAX unless it is the
-  // primary, because it then shows nothing to clients.
+  // The counter up to which this node's writes would survive a failover. UINT64_MAX if the node is not the
+  // primary, because only the primary shows data to clients.
   uint64_t confirmed_counter() const {
     if (primary() == nullptr) return UINT64_MAX;
     return MayServe() ? primary()->in_sync_set.confirmed_counter() : 0;
@@ -124,25 +153,28 @@ class Failover final : public FailoverInputs {
   const Route& route() const { return route_; }
   const FailoverStatus& status() const { return report_.status(); }
   const ElectionState& state() const { return state_; }
-  // After Stop: whether the peer no longer needs this node. That may never happen, so limit the wait.
+  // After Stop: whether the process may exit, because the peer no longer depends on it. That may never become
+  // true, so the caller must limit its wait.
   bool HasStopped() const { return has_stopped_; }
 
  private:
-  using Aim = Witness::Aim;
+  using Intent = Witness::Intent;
   using Severity = FailoverReport::Severity;
 
-  // A hand-over in progress.
+  // The state of a handover in progress.
   struct Resignation {
-    std::string successor;  // Empty: the peer, if it is still there.
+    std::string successor;  // The id of the next primary. Empty: the peer, if it is still running.
     std::string why;
     uint64_t since_ms = 0;
     bool is_drained = false;
-    std::optional<VersionVector> writes = {};  // Set once no command can run any more.
+    // The writes that the successor needs. Set once no further command can run.
+    std::optional<VersionVector> writes = {};
   };
-  // The roles, in the order of Role. Their times are running times.
+  // The state of each role, in the order of the enum Role. All times in these structs are running times
+  // (failure_detector.h).
   struct Waiting {};
   struct Candidate {
-    std::optional<VersionVector> writes_of_voter;  // When it voted.
+    std::optional<VersionVector> writes_of_voter;  // The voter's version vector at the time of its vote.
   };
   struct Voter {};
   struct Primary {
@@ -151,7 +183,7 @@ class Failover final : public FailoverInputs {
 
     InSyncSet in_sync_set;
     std::optional<Resignation> resignation;
-    std::optional<LagMeter> own_lag;  // While the peer is a primary, too.
+    std::optional<LagMeter> own_lag;  // During a split brain: how far this node is behind the other primary.
   };
   struct Replica {
     uint64_t since_ms;
@@ -174,7 +206,8 @@ class Failover final : public FailoverInputs {
   bool MustUndo(const Contact& peer) const;
   void RaiseFence(uint64_t fence, uint64_t claims);
 
-  // Each of these may change the role, which destroys its argument.
+  // One step in each role. A StepAs may change the role, which destroys the object that its argument points
+  // to.
   void StepAs(Waiting* waiting);
   void StepAs(Candidate* candidate);
   void StepAs(Voter* voter);
@@ -193,17 +226,18 @@ class Failover final : public FailoverInputs {
 
   void PursueClaim();
   void CompareWitnesses();
-  Aim ChooseAim() const;
-  void AskWitness(Aim aim);
+  Intent ChooseIntent() const;
+  void AskWitness(Intent intent);
   Authority authority() const;
   ExpiryDuty expiry_duty() const;
   bool DoesTimerGrantClaim() const;
   bool HasServedAloneLast() const;
-  // An incompatible peer may be serving. Only a witness could tell.
+  // Whether this node must wait because its peer runs an incompatible release. That peer may be serving
+  // clients, and only a witness could rule that out.
   bool AwaitsIncompatiblePeer() const { return !witness_ && detector_.HearsIncompatiblePeer(); }
   bool AwaitsFirstSync() const { return options_.awaits_first_sync && state_.is_store_new; }
   bool HasWholeTransactions() const;
-  void AcceptOrphanedParts();
+  void AcceptUnfinishedSyncs();
   void ServeAlone();
 
   // Every change of the role goes through Become.
@@ -235,31 +269,37 @@ class Failover final : public FailoverInputs {
 
   std::variant<Waiting, Candidate, Voter, Primary, Replica> role_;
   ElectionState state_;
-  EpochRecord record_;                        // The copies of state_ in it are current only in WriteTo.
-  std::optional<EpochRecord> stored_record_;  // By this process.
+  EpochRecord record_;                        // The fields that duplicate state_ are updated only by WriteTo.
+  std::optional<EpochRecord> stored_record_;  // The latest record that this process has written.
   Route route_;
-  std::string election_reason_ = "no member had a primary";
+  std::string election_reason_ = "there was no primary";
 
-  Aim aim_ = Aim::kWatch;
-  bool has_claim_ = false;    // Only with Aim::kClaim, and then the node is the primary. It is never stored.
-  bool is_admitted_ = false;  // The latest epoch that this process has seen includes it.
+  Intent intent_ = Intent::kWatch;
+  // True only while intent_ is kClaim and the node is the primary. A restart ends the claim.
+  bool has_claim_ = false;
+  // Whether this process is in the in-sync set, according to the latest epoch that it has seen. Also reset by
+  // any other evidence that the primary has dropped the node. UpdateInSync lists the further conditions for
+  // being in sync.
+  bool is_in_sync_set_ = false;
   bool has_stopped_ = false;
-  bool abandons_copy_ = false;    // From Force until the next Step.
-  bool has_begun_blank_ = false;  // As in FailoverReport::Situation.
-  Loss pending_loss_;             // That of this store or of its peer; see UpdateLoss.
+  bool abandons_copy_ = false;    // Set by Force if the next Step must end the unfinished initial sync.
+  bool has_begun_blank_ = false;  // See FailoverReport::Situation::has_begun_blank.
+  Loss pending_loss_;             // The data loss that this node or its peer has detected; see UpdateLoss.
 
-  uint64_t stepped_ms_ = 0;  // The latest Step.
-  uint64_t alive_ms_ = 0;    // The same, or the latest KeepAlive without a long pause before it.
-  // The end of a long pause, until the node knows that it is still in sync.
+  uint64_t stepped_ms_ = 0;  // The time of the latest Step.
+  // The time of the latest Step, or of a later KeepAlive that did not follow a long pause.
+  uint64_t alive_ms_ = 0;
+  // When the process resumed after a long pause, such as a frozen host. Reset once the node knows that it is
+  // still in sync.
   std::optional<uint64_t> woke_ms_;
   std::optional<uint64_t> new_link_ms_;
   std::optional<uint64_t> undo_began_ms_;
-  // These three are running times.
+  // The next three fields are running times (failure_detector.h).
   uint64_t leaderless_since_ms_ = 0;
   std::optional<uint64_t> lease_given_ms_;
   uint64_t served_ms_ = 0;  // When the node's clients last had a primary that may serve.
 
-  // The latest heartbeat. Its state and time are also set if there was no peer to send it to.
+  // The latest heartbeat sent. sent_state_ and sent_ms_ are also updated if there was no peer to send it to.
   std::optional<OutgoingHeartbeat> sent_;
   ElectionState sent_state_;
   uint64_t sent_ms_ = 0;

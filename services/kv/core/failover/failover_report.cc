@@ -20,7 +20,7 @@ std::vector<std::string> NodeIdsOf(const std::vector<Origin>& nodes) {
 FailoverReport::FailoverReport(const FailoverOptions* options, const ReplicatorView* replicator,
                                const FailureDetector* detector)
     : options_(*options), replicator_(*replicator), detector_(*detector) {
-  status_.detail = "the node has started, and asks the other members for their primary";
+  status_.detail = "this node has started, and is asking the other members which node is the primary";
 }
 
 void FailoverReport::Say(std::string line, Severity severity) {
@@ -28,33 +28,41 @@ void FailoverReport::Say(std::string line, Severity severity) {
   Log(std::move(line), severity);
 }
 
-void FailoverReport::Log(std::string line, Severity severity) {
-  (severity == Severity::kWarning ? warnings_ : notes_).push_back(std::move(line));
+void FailoverReport::Log(std::string line, Severity severity, LogEvent::Fields fields) {
+  const auto level = severity == Severity::kWarning ? LogEvent::Level::kWarning
+                     : severity == Severity::kNote  ? LogEvent::Level::kInfo
+                                                    : LogEvent::Level::kDebug;
+  log_.push_back({level, std::move(line), std::move(fields)});
 }
 
 void FailoverReport::SayEpoch(const Epoch& epoch, absl::string_view why, Severity severity) {
-  Say(absl::StrCat("epoch ", epoch.number, " has the primary ", epoch.primary.node_id,
-                   " and the in-sync set ", absl::StrJoin(NodeIdsOf(epoch.in_sync), ","), ": ", why),
-      severity);
+  const std::string in_sync = absl::StrJoin(NodeIdsOf(epoch.in_sync), ",");
+  status_.detail = absl::StrCat("epoch ", epoch.number, ": primary ", epoch.primary.node_id, ", in-sync set ",
+                                in_sync, " (", why, ")");
+  Log("new epoch", severity,
+      {{"epoch", absl::StrCat(epoch.number)},
+       {"primary", epoch.primary.node_id},
+       {"in_sync", in_sync},
+       {"cause", std::string(why)}});
 }
 
 void FailoverReport::SayOtherPrimary(const std::string& node_id) {
   ++status_.primaries_met;
-  Say(absl::StrCat("has met the primary ", node_id,
-                   " after a cut; their writes merge now, and 'lamppost conflicts' lists those that lose"),
+  Say(absl::StrCat("split brain detected: ", node_id,
+                   " is also a primary after a network partition; the writes of both nodes are being merged, "
+                   "and 'lamppost conflicts' lists the writes that lose"),
       Severity::kWarning);
 }
 
 void FailoverReport::LogUndo(const absl::StatusOr<size_t>& keys) {
   if (!keys.ok()) {
-    warnings_.push_back(
-        absl::StrCat("cannot undo its unconfirmed writes, so they merge: ", keys.status().message()));
+    Log("cannot roll back the unconfirmed writes, so they will be merged", Severity::kWarning,
+        {{"error", std::string(keys.status().message())}});
   } else if (*keys > 0) {
     status_.undone_keys += *keys;
-    warnings_.push_back(absl::StrCat("undoes its unacknowledged writes of ", *keys,
-                                     *keys == 1 ? " key" : " keys",
-                                     ", because the new primary lacks them; 'lamppost conflicts' lists the "
-                                     "values that clients have sent"));
+    Log("rolling back unacknowledged writes that the new primary does not have; 'lamppost conflicts' lists "
+        "the values that clients sent",
+        Severity::kWarning, {{"keys", absl::StrCat(*keys)}});
   }
 }
 
@@ -72,7 +80,8 @@ void FailoverReport::Update(const Situation& situation) {
   if (line != status_.detail) Say(std::move(line), Severity::kWarning);
 }
 
-// Most problems end within a moment, so the log gets only those that last for the timeout.
+// Updates the witness's part of the status. Most problems with the witness end within a moment, so only those
+// that last for the failover timeout are logged.
 void FailoverReport::UpdateWitness(const Situation& situation) {
   if (situation.witness == nullptr) {
     const Contact* const peer = detector_.peer();
@@ -87,11 +96,11 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   const uint64_t now_ms = detector_.running_ms();
   const std::string previous = std::move(status_.witness->problem);
   situation.witness->FillStatus(situation.has_in_sync_peer, &*status_.witness);
-  status_.witness->vouches &= !situation.yields_to_peer;
+  status_.witness->vouches &= !situation.leaves_claims_to_peer;
   if (situation.has_begun_blank && situation.witness->has_found_earlier_pair() &&
       !std::exchange(status_.witness->knows_earlier_pair, true)) {
-    Log("has begun empty while the witness did not answer, but the witness knows an earlier pair at these "
-        "addresses; if you need the data of that pair, restore a backup",
+    Log("this pair started empty while the witness was unreachable, but the witness knows an earlier pair at "
+        "these addresses; if you need the data of that pair, restore a backup",
         Severity::kWarning);
   }
   const std::string& problem = status_.witness->problem;
@@ -99,11 +108,12 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   if (problem == logged_problem_ || (!problem.empty() && now_ms - problem_since_ms_ < options_.timeout_ms))
     return;
   logged_problem_ = problem;
-  if (problem.empty()) return Log("the witness names both nodes, so either of them may fail");
+  if (problem.empty()) return Log("automatic failover is ready: the witness's record names both nodes");
   Log(absl::StrCat("the loss of a node could stop the service: ", problem), Severity::kWarning);
 }
 
-// Two new stores need no operator while they wait for the witness.
+// Returns the data loss that an operator has to accept, if any. Two new stores that are only waiting for the
+// witness's answer need no operator.
 std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situation) const {
   const bool are_both_new = situation.state.is_store_new && detector_.latest().state.is_store_new;
   if (!situation.refuses || situation.loss == Loss::kNone ||
@@ -128,40 +138,41 @@ std::optional<LossStatus> FailoverReport::DescribeLoss(const Situation& situatio
     description =
         "both nodes have lost their stores: they are empty, but the witness knows a pair at their addresses";
   } else if (are_both_new) {
-    description = "both nodes have lost their stores, and the new ones lack acknowledged writes";
+    description = "both nodes have lost their stores, and the new stores are missing acknowledged writes";
   } else if (situation.loss == Loss::kWritesOfPeer) {
-    description = absl::StrCat(lost, " has lost its store, and with it any writes that it has acknowledged ",
+    description = absl::StrCat(lost, " has lost its store, and with it any writes that it acknowledged ",
                                "without ", survivor, ", so ids can repeat");
   } else {
     description = absl::StrCat(lost, " has lost its store while ", survivor, " was copying from it, so ",
                                survivor, " has a mix of old and new data, and parts of transactions");
   }
   if (!is_survivor && !are_both_lost && detector_.peer() == nullptr)
-    absl::StrAppend(&description, "; start ", survivor, ", which has the data that is left");
+    absl::StrAppend(&description, "; start ", survivor, ", which has the remaining data");
   return LossStatus{std::move(description), survivor};
 }
 
 std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (replicator_.data().IsUndoing())
-    return "may not serve clients until it has undone its unacknowledged writes";
+    return "this node cannot serve clients until it has rolled back its unacknowledged writes";
   if (situation.witness != nullptr && situation.witness->IsPairReplaced()) {
-    return "may not serve clients: this node has the data from before a restore; "
-           "run 'lamppost restore --join' at its host";
+    return "this node cannot serve clients: it has the data from before a restore; run 'lamppost restore "
+           "--join' on its host";
   }
   if (status_.loss) {
     const char* const remedy = situation.loss == Loss::kUnknown      ? "bring the witness back with its disk"
                                : situation.loss == Loss::kBothStores ? "restore a backup"
                                                                      : "bring that store back";
-    return absl::StrCat("may not serve clients: ", status_.loss->description, "; ", remedy,
+    return absl::StrCat("this node cannot serve clients: ", status_.loss->description, "; ", remedy,
                         ", or accept the loss with 'lamppost hand-over --force ", status_.loss->node_to_force,
                         "'");
   }
   std::string why;
   if (situation.witness == nullptr && detector_.HearsIncompatiblePeer()) {
-    why = "that node runs an incompatible release, and may be serving; run the same release at both";
-  } else if (situation.yields_to_peer) {
-    why = situation.witness == nullptr ? "that node may still use a witness, and may have served alone"
-                                       : "that node has run without the witness, and may have served alone";
+    why = "that node runs an incompatible release, and may be serving; run the same release on both nodes";
+  } else if (situation.leaves_claims_to_peer) {
+    why = situation.witness == nullptr
+              ? "that node may still use a witness, and may have served clients on its own"
+              : "that node has run without the witness, and may have served clients on its own";
   } else if (situation.witness != nullptr) {
     why = situation.witness->WhyNoClaim();
   } else if (situation.state.is_store_new) {
@@ -170,14 +181,14 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
     return WhyClientsWait();
   }
   if (why.empty() && !situation.has_whole_transactions) why = "this node is in the middle of a catch-up";
-  if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or lacks data";
+  if (why.empty() && !situation.state.MayStand()) why = "this node is starting, stopping or missing data";
   if (why.empty() && detector_.IsPeerBusy()) why = "that node is still busy with a long command or commit";
-  if (why.empty()) why = "the witness has not let it serve alone yet";
+  if (why.empty()) why = "the witness has not yet allowed this node to run without a replica";
   const bool may_be_off =
       detector_.peer() == nullptr && !detector_.IsPeerBusy() && !detector_.HearsIncompatiblePeer();
   return absl::StrCat(
-      "may not serve clients without the other node: ", why,
-      may_be_off ? "; only if the other node is off for good, see 'lamppost hand-over --force'" : "");
+      "this node cannot serve clients without the other node: ", why,
+      may_be_off ? "; only if the other node is permanently down, see 'lamppost hand-over --force'" : "");
 }
 
 std::string FailoverReport::WhyClientsWait() const {
@@ -187,19 +198,19 @@ std::string FailoverReport::WhyClientsWait() const {
   }
   const std::string peer = absl::StrJoin(names, ",");
   if (detector_.IsPeerBusy())
-    return absl::StrCat("clients wait for ", peer, ", which is busy with a long command or commit");
+    return absl::StrCat("clients are waiting for ", peer, ", which is busy with a long command or commit");
   if (detector_.peer() != nullptr)
-    return absl::StrCat("clients wait until this node and ", peer, " have elected a primary with all writes");
+    return absl::StrCat("clients are waiting until this node and ", peer,
+                        " have elected a primary with all writes");
   const std::string limit =
       options_.wait_ms == UINT64_MAX ? "" : absl::StrCat("up to ", options_.wait_ms / 1000.0, " s ");
-  return absl::StrCat("clients wait ", limit, "for ", peer,
+  return absl::StrCat("clients are waiting ", limit, "for ", peer,
                       ", which may have newer writes; see --failover-wait, and 'lamppost hand-over --force' "
-                      "if it is gone for good");
+                      "if that node is permanently down");
 }
 
 void FailoverReport::WriteTo(Output* output) {
-  for (std::string& note : std::exchange(notes_, {})) output->notes.push_back(std::move(note));
-  for (std::string& warning : std::exchange(warnings_, {})) output->warnings.push_back(std::move(warning));
+  for (LogEvent& event : std::exchange(log_, {})) output->log.push_back(std::move(event));
 }
 
 }  // namespace lamppost::kv

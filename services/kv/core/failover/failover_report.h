@@ -16,26 +16,31 @@
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
 #include "services/kv/core/failover/witness.h"
+#include "services/kv/core/replication/group.h"
 #include "services/kv/core/replication/replicator_view.h"
 
 namespace lamppost::kv {
 
 class FailoverReport {
  public:
-  enum class Severity { kNote, kWarning };
-  // The node after a step.
+  enum class Severity { kRoutine, kNote, kWarning };  // Logged at the levels debug, info and warn.
+  // The state of the node after Failover::Step.
   struct Situation {
     const ElectionState& state;
     const Witness* witness;  // May be null.
-    bool has_primary;        // Its clients have one.
-    bool is_ready;           // As in FailoverStatus, but only for now.
+    bool has_primary;        // The node's clients have a primary: this node or its peer.
+    // Whether the node is ready at this moment. In contrast, FailoverStatus::is_ready stays true once set.
+    bool is_ready;
     bool has_in_sync_peer;
     bool has_whole_transactions;
-    bool refuses;                  // See Route::Kind::kRefuse.
-    Loss loss;                     // For which the node waits, whichever node has found it.
-    uint64_t waits_for_timer_ms;   // How long the node has been without a primary and a witness; otherwise 0.
-    bool yields_to_peer = false;   // As in EpochRecord.
-    bool has_begun_blank = false;  // This process has begun to serve with two blank stores, without a force.
+    bool refuses;  // Clients get errors; see Route::Kind::kRefuse.
+    Loss loss;     // The data loss that keeps the node from serving, whichever node detected it.
+    // Without a witness: how long the node has had no primary while it waits for --failover-wait to pass.
+    // Otherwise 0.
+    uint64_t waits_for_timer_ms;
+    bool leaves_claims_to_peer = false;  // See EpochRecord::leaves_claims_to_peer.
+    // This process began to serve with two blank stores, without a forced failover.
+    bool has_begun_blank = false;
     Freshness freshness = Freshness::kAsking;
   };
 
@@ -43,13 +48,13 @@ class FailoverReport {
   FailoverReport(const FailoverOptions* options, const ReplicatorView* replicator,
                  const FailureDetector* detector);
 
-  // Adds a line to the log, and makes it the detail of the status.
+  // Logs a line, and also shows it as FailoverStatus::detail.
   void Say(std::string line, Severity severity = Severity::kNote);
-  // Only adds a line to the log.
-  void Log(std::string line, Severity severity = Severity::kNote);
+  // Logs a line without changing the status.
+  void Log(std::string line, Severity severity = Severity::kNote, LogEvent::Fields fields = {});
   void SayEpoch(const Epoch& epoch, absl::string_view why, Severity severity = Severity::kNote);
   void SayOtherPrimary(const std::string& node_id);
-  // keys: the result of Undoer.
+  // Logs the start of a rollback. `keys` is the result of Undoer::Begin.
   void LogUndo(const absl::StatusOr<size_t>& keys);
 
   void Update(const Situation& situation);
@@ -66,8 +71,7 @@ class FailoverReport {
   const ReplicatorView& replicator_;
   const FailureDetector& detector_;
   FailoverStatus status_;
-  std::vector<std::string> notes_;
-  std::vector<std::string> warnings_;
+  std::vector<LogEvent> log_;
   uint64_t problem_since_ms_ = 0;  // The running time at which the witness's problem last changed.
   std::string logged_problem_;
 };

@@ -1,5 +1,5 @@
-// Orders of heartbeats that tests/sim reaches too rarely. Node A is real, and has no witness; the test
-// speaks for B.
+// Tests orders of heartbeats that the simulator in tests/sim produces too rarely. Node A is a real Failover
+// without a witness, and the test plays node B.
 #include "services/kv/core/failover/failover.h"
 
 #include <memory>
@@ -73,7 +73,7 @@ class FailoverTest : public ::testing::Test {
     });
     if (!output.batch.empty()) cluster_.Tamper(kA, output.batch);
   }
-  // Gives A three heartbeats. B receives no writes.
+  // Delivers three heartbeats of B with this state to A. B receives no writes.
   void Hear(const ElectionState& of_b) {
     for (int round = 0; round < 3; ++round) {
       cluster_.Advance(kTimes.heartbeat_ms());
@@ -110,7 +110,7 @@ class FailoverTest : public ::testing::Test {
     cluster_.Run(kA, [&](Replicator* replicator) { replicator->Propose(proposal); });
   }
 
-  // Lets A begin an undo that its full disk stalls.
+  // Makes A begin a rollback that cannot continue, because its disk is full.
   void StallUndo() {
     WriteAsPrimary();
     Proposal proposal;
@@ -141,7 +141,7 @@ class FailoverTest : public ::testing::Test {
             .state = state,
             .version_vector = cluster_.replicator(kB).version_vector()};
   }
-  // B has served alone.
+  // Returns a heartbeat which shows that B has served without A.
   Heartbeat ClaimOf(const Origin& b) const {
     Heartbeat heartbeat = HeartbeatOfB(StateOf(Role::kPrimary, b, 4));
     heartbeat.sender = b;
@@ -164,12 +164,12 @@ TEST_F(FailoverTest, CandidateThatMayLackWritesWaitsForThoseOfItsVoter) {
   Hear(StateOf(Role::kWaiting, {}, 1));
   MsUntilPrimary([this] { return HeartbeatOfB(StateOf(Role::kVoter, OriginOf(kA), 2)); });
   EXPECT_EQ(a_->state().role, Role::kCandidate);
-  EXPECT_TRUE(absl::StartsWith(a_->status().detail, "clients wait until")) << a_->status().detail;
+  EXPECT_TRUE(absl::StartsWith(a_->status().detail, "clients are waiting until")) << a_->status().detail;
 }
 
 class FullCandidateTest : public FailoverTest {
  protected:
-  // A stands while B is starting. B then votes, with a write that A cannot store.
+  // A becomes the candidate while B is starting. B then votes for A, but has a write that A cannot store.
   void HearVoter(ServiceLevel level_of_b, uint64_t duration_ms) {
     Proposal proposal;
     proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "only at B"}}});
@@ -216,7 +216,8 @@ class IncompatibleFailoverTest : public FailoverTest {
     Hear(PrimaryB());
     ASSERT_TRUE(a_->state().is_in_sync);
   }
-  // A must wait for two minutes. It then lacks writes, so it also waits once B is silent.
+  // Expects A to wait for two minutes while it gets the heartbeats from `heard`. A may be missing writes
+  // after that, so it must also wait once B is silent.
   void ExpectWaitBeside(const std::function<std::optional<Heartbeat>()>& heard) {
     MsUntilPrimary(heard);
     EXPECT_EQ(a_->state().role, Role::kWaiting);
@@ -226,7 +227,7 @@ class IncompatibleFailoverTest : public FailoverTest {
     EXPECT_EQ(ErrorReason(a_->Force()), "MEMBER_IS_LIVE");
     EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 600);
   }
-  // Changes the answers of B on their way.
+  // Replicates between A and B, and applies `change` to each answer of B.
   void ReplicateWith(const std::function<void(SyncAnswer*)>& change) {
     for (const testing::NodeIndex node : {kA, kB}) cluster_.RunUntilIdle(node);
     for (testing::Packet& packet : std::exchange(cluster_.wire(), {})) {
@@ -241,7 +242,7 @@ TEST_F(IncompatibleFailoverTest, PrimaryDropsThePeerAndGoesOn) {
   const uint64_t route_version = a_->route().version;
   cluster_.Advance(kTimes.heartbeat_ms());
   Step(Unreadable(ReplicaB()));
-  Hear(ReplicaB());  // These may have been overtaken.
+  Hear(ReplicaB());  // These heartbeats may be older than the unreadable one.
   EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
   EXPECT_EQ(a_->route().kind, Route::Kind::kExecute);
   EXPECT_EQ(a_->route().version, route_version);
@@ -324,7 +325,7 @@ TEST_F(FailoverTest, ClaimOfTheInSyncReplicaUndoesTheUnconfirmedWrite) {
   EXPECT_EQ(a_->status().primary, "B");
 }
 
-// Suppose that B restarts. Without a witness, it would wait for the vote of a peer that it hears.
+// If B restarted and heard A, it would wait for A's vote, because the pair has no witness.
 TEST_F(FailoverTest, NodeIsSilentWhileAFullDiskStallsItsUndo) {
   StallUndo();
   EXPECT_FALSE(a_->TakeHeartbeat());
@@ -348,7 +349,7 @@ TEST_F(FailoverTest, ClientsGetErrorsAfterOneLongStepOfAnUndo) {
   cluster_.Advance(1500);
   Step(std::nullopt);
   EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
-  EXPECT_TRUE(absl::StrContains(a_->status().detail, "undone")) << a_->status().detail;
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "rolled back")) << a_->status().detail;
 }
 
 TEST_F(FailoverTest, TheWaitForThePeerBeginsAfterALongElection) {
@@ -360,7 +361,8 @@ TEST_F(FailoverTest, TheWaitForThePeerBeginsAfterALongElection) {
   EXPECT_NEAR(MsUntilPrimary(), kTimes.wait_ms, 200);
 }
 
-// A cannot claim while it lacks data, so its wait ends meanwhile. B's Syncs then overtake its heartbeats.
+// A cannot get a claim while it is not ready, so --failover-wait passes in the meantime. B then returns, and
+// its Syncs arrive before its heartbeats.
 TEST_F(FailoverTest, NodeThatGetsReadyWaitsForTheHeartbeatOfAReturningPeer) {
   for (uint64_t ms = 0; ms < 2 * kTimes.wait_ms; ms += kTimes.heartbeat_ms()) {
     cluster_.Advance(kTimes.heartbeat_ms());
@@ -389,7 +391,7 @@ class LostStoreTest : public FailoverTest {
     return state;
   }
 
-  // B has been the primary of A, and has then written some keys alone.
+  // B has been the primary of A, and has then written some keys without A.
   void LetBWriteAlone() {
     Write(kB, "first");
     Replicate(1000);
@@ -405,7 +407,7 @@ class LostStoreTest : public FailoverTest {
         {std::move(key), action::Put{{Value::Kind::kText, std::string(10'000, 'x')}}});
     cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
   }
-  // The same, but B has also collected a tombstone, so A needs a full Sync.
+  // Like LetBWriteAlone, but B has also collected a tombstone, so A needs a full Sync.
   void LetBGiveUpA() {
     LetBWriteAlone();
     Proposal deletion;
@@ -440,7 +442,7 @@ class LostStoreTest : public FailoverTest {
     Replicate(5000);
   }
 
-  // B still answers at first.
+  // Expects a forced failover to fail while B still answers, and to end A's unfinished sync once B is gone.
   void ExpectForceToEndTheCopy() {
     ASSERT_TRUE(cluster_.replicator(kA).IsFilling());
     EXPECT_EQ(ErrorReason(a_->Force()), "FILLING");
@@ -560,7 +562,7 @@ TEST_F(LostStoreTest, EmptiedNodeThatHasEndedItsWaitStopsForTheHalfFullSyncOfIts
   EXPECT_EQ(a_->state().role, Role::kCandidate);
 }
 
-// The write may have been acknowledged, and B may have started from a backup.
+// A must keep its write: the write may have been acknowledged, and B may have started from a backup.
 TEST_F(FailoverTest, ClaimOfAnotherIncarnationUndoesNothing) {
   WriteAsPrimary();
   Open();
@@ -571,7 +573,7 @@ TEST_F(FailoverTest, ClaimOfAnotherIncarnationUndoesNothing) {
   EXPECT_FALSE(cluster_.replicator(kA).data().HasUnconfirmed());
 }
 
-// B has ended its wait in the middle of a catch-up, with half of a transaction.
+// B's --failover-wait has passed in the middle of a catch-up, so B serves with half of a transaction.
 TEST_F(FailoverTest, ClaimOfANodeWithAPartOfTheWritesUndoesNothing) {
   WriteAsPrimary();
   Open();
@@ -583,7 +585,8 @@ TEST_F(FailoverTest, ClaimOfANodeWithAPartOfTheWritesUndoesNothing) {
   EXPECT_EQ(cluster_.replicator(kA).data_state().keys, 1u);
 }
 
-// B's new disk has counted fewer claims than A, so A learns of the first one only from B's role.
+// B's new disk has counted fewer claims than A. So B's first claim does not show in `claims`, and A sees only
+// that B is a primary.
 TEST_F(FailoverTest, LaterClaimOfANodeThatNeverHadTheWriteUndoesNothing) {
   WriteAsPrimary();
   Open();
@@ -639,7 +642,7 @@ TEST_F(FailoverTest, ALongCommandMustEndOnlyIfThePrimaryHasToDecide) {
   EXPECT_STREQ(work(500, false), "a replica is stopping or silent");
   EXPECT_STREQ(work(100, true), nullptr);
   ASSERT_TRUE(a_->HandOver(OriginOf(kB).node_id).ok());
-  EXPECT_STREQ(work(100, true), "the primary hands over");
+  EXPECT_STREQ(work(100, true), "a handover is in progress");
 }
 
 TEST_F(FailoverTest, TheLinkOfAMemberThatHasJoinedAndLeftEndsNoLongCommand) {

@@ -7,7 +7,7 @@
 
 namespace lamppost::kv {
 
-bool FailureDetector::IsDeaf() const {
+bool FailureDetector::AreHeartbeatsSuspended() const {
   return replicator_.data().IsUndoing() || replicator_.readiness() == Readiness::kNotAMember;
 }
 
@@ -30,8 +30,9 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
     if (!is_readable) unreadable_ = std::move(heartbeat);
     return false;
   }
-  // Suppose that this node starts while its peer stores a large command. The peer cannot answer Syncs, so its
-  // process stays unverified. But it is alive, and may have writes that this node lacks.
+  // Note a busy peer even if its process is not verified yet. Suppose that this node starts while its peer
+  // commits a large command. The peer cannot answer Syncs, so this node cannot verify its boot_id. But the
+  // peer is alive, and may have writes that this node is missing.
   if (heartbeat.is_busy) busy_ms_ = running_ms_;
   if (peer == nullptr || heartbeat.boot_id == 0 || heartbeat.boot_id != peer->report().boot_id) return false;
 
@@ -51,7 +52,8 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
     contact_.lease_ms = heartbeat.sent_ms;
   } else if (was_reached && heartbeat.sent_ms == contact_.latest.sent_ms &&
              heartbeat.state == contact_.state()) {
-    contact_.reached_ms = running_ms_;  // The peer is storing a new state; see Failover::KeepAlive.
+    // The peer repeats its previous heartbeat while it stores a new state; see Failover::KeepAlive.
+    contact_.reached_ms = running_ms_;
   }
   contact_.index = *index;
   contact_.latest = std::move(heartbeat);
@@ -72,7 +74,7 @@ void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
       contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
   if (!is_reached_) contact_.reached_ms.reset();
   reached_ms_ = contact_.reached_ms.value_or(reached_ms_);
-  if (IsDeaf()) deaf_ms_ = running_ms_;
+  if (AreHeartbeatsSuspended()) suspended_ms_ = running_ms_;
   for (const Peer& peer : replicator_.peers()) {
     if (!peer.incompatibility() || peer.incompatibility()->heard_ms <= incompatibility_heard_ms_) continue;
     incompatibility_heard_ms_ = peer.incompatibility()->heard_ms;

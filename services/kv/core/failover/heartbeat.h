@@ -1,5 +1,6 @@
-// The only message of the fail-over protocol. Each heartbeat has the complete state of its sender, so it may
-// be lost, repeated or overtaken. It has no answer, and is no event of the Lamport clock.
+// The heartbeat, which is the only message of the failover protocol. Each heartbeat carries the complete
+// state of its sender, so heartbeats may be lost, duplicated or reordered. A heartbeat gets no answer, and
+// does not advance the Lamport clock. failover.h defines the terms.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_
 
@@ -14,10 +15,12 @@
 
 namespace lamppost::kv {
 
-// A primary and the nodes that have all writes that it has acknowledged. A node with a new incarnation may
-// have lost data, so it is not the node that an epoch names.
+// A numbered period with one primary and one in-sync set, which consists of the nodes that have every write
+// that the primary has acknowledged. An epoch lists each node with its incarnation, because a node with a new
+// incarnation may have lost data.
 struct Epoch {
-  uint64_t number = 0;  // 0: none yet. Both sides of a cut can use the same number.
+  // 0: there is no epoch yet. Both sides of a network partition can use the same number.
+  uint64_t number = 0;
   Origin primary;
   std::vector<Origin> in_sync;  // Sorted. Includes the primary.
 
@@ -26,79 +29,91 @@ struct Epoch {
 };
 
 enum class Role : uint8_t {
-  kWaiting,    // It has no primary.
-  kCandidate,  // It wants to become the primary, and collects the writes of its voter.
-  kVoter,      // It supports the candidate `leader`.
-  kPrimary,    // Also while it hands over.
-  kReplica,    // It reaches the primary `leader`.
+  kWaiting,    // The node has no primary.
+  kCandidate,  // The node wants to become the primary, and collects the writes of its voter.
+  kVoter,      // The node votes for the candidate ElectionState::leader.
+  kPrimary,    // The node is the primary. It keeps this role during a handover.
+  kReplica,    // The node follows and reaches the primary ElectionState::leader.
 };
 
-// The acknowledged writes that a store lacks, and that no node has any more; see loss.h.
+// The kind of acknowledged writes that are missing from a store, and that no other node has either; see
+// loss.h.
 enum class Loss : uint8_t {
   kNone,
-  kUnknown,       // Only the witness can tell, and it has not answered.
-  kWritesOfPeer,  // The peer has served alone, and has then lost its store.
-  kRestOfSync,    // The store has only a part of a Sync, whose sender has lost the rest.
-  kBothStores,    // Both stores are blank, but a pair has served at their addresses.
+  kUnknown,       // Only the witness can tell whether writes are lost, and it has not answered.
+  kWritesOfPeer,  // The peer served without this node, and then lost its store.
+  kRestOfSync,    // The store has received only a part of a Sync, and the sender has lost the rest.
+  kBothStores,    // Both stores are blank, but the witness knows an earlier pair at the same addresses.
 };
 
 // What a node tells its peer about its witness.
 struct WitnessState {
-  std::string url;           // Stored. Empty: the node has no witness, and the rest is 0.
-  uint64_t store = 0;        // Stored. The random name under which the record knows this node's data.
-  uint64_t incarnation = 0;  // Of the witness. 0: the latest call has failed.
+  std::string url;           // Stored. Empty: the node has no witness, and the other fields are 0.
+  uint64_t store = 0;        // Stored. The random name of this node's store in the witness's record.
+  uint64_t incarnation = 0;  // The witness's incarnation. 0: the latest call to the witness has failed.
 
   friend bool operator==(const WitnessState&, const WitnessState&) = default;
 };
 
-// The part of a heartbeat whose change is sent at once.
+// The node's role and election state. Any change triggers a heartbeat immediately. "Stored" fields survive a
+// restart (epoch_record.h).
 struct ElectionState {
   Role role = Role::kWaiting;
-  Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
+  // The primary or candidate that the node supports, which may be the node itself. Empty: none.
+  Origin leader;
   Epoch epoch;         // Stored.
-  uint64_t fence = 1;  // Stored; see PairControl::SetFence.
-  // Stored. How often a node has begun to serve alone with a claim. It is a part of the replicator's fence.
+  uint64_t fence = 1;  // Stored. The number of the latest election; see PairControl::SetFence.
+  // Stored. Counts how often a node of the pair has got a claim, and so has begun to serve without its peer.
+  // The replicator's fence combines this count with `fence`.
   uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;
-  bool is_in_sync = false;   // It may serve without the primary; see Failover::UpdateInSync.
-  bool is_stopping = false;  // It leaves the in-sync set, and does not stand for election.
-  std::string successor;     // It has stepped down in favour of this node. Usually empty.
+  // The node has all acknowledged writes, and could take over; see Failover::UpdateInSync.
+  bool is_in_sync = false;
+  // The node is shutting down: it leaves the in-sync set, and does not stand for election.
+  bool is_stopping = false;
+  // After a handover: the id of the node that should become the primary. Usually empty.
+  std::string successor;
   WitnessState witness;
-  bool is_store_new = false;  // Stored. It has neither served nor been in sync.
-  // Stored. The store is new, and did not begin with data, such as that of a snapshot.
+  bool is_store_new = false;  // Stored. The node's store has neither served clients nor been in sync yet.
+  // Stored. The store is new, and started without data (unlike a store restored from a snapshot).
   bool is_store_blank = false;
-  Loss loss = Loss::kNone;  // Of its own store.
+  Loss loss = Loss::kNone;  // The data loss that the node has detected in its own store.
 
   bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
-  // Whether the echoes of the node `self` in this state renew its primary's lease. A dropped replica gives no
-  // lease. Otherwise it could never claim beside a primary that sends heartbeats but may not serve.
+  // Whether the node `self`, in this state, renews its primary's lease by echoing heartbeats. A replica
+  // outside the in-sync set grants no lease. Otherwise it would keep renewing the lease, and could never take
+  // over from a primary that still sends heartbeats but is not allowed to serve.
   bool GivesLease(const Origin& self) const { return role == Role::kReplica && epoch.Includes(self); }
   friend bool operator==(const ElectionState&, const ElectionState&) = default;
 };
 
-// Names a received heartbeat, so that its sender learns that it has arrived.
+// Identifies a received heartbeat. A node sends an Echo back to confirm that the heartbeat has arrived.
 struct Echo {
   uint64_t boot_id = 0;
   uint64_t sent_ms = 0;
 };
 
 struct Heartbeat {
-  Origin sender;  // Its incarnation is 0 until it is decided.
+  Origin sender;  // The incarnation is 0 until the sender has decided on it after a start.
   std::string cluster;
   uint64_t cluster_id = 0;  // See ClusterId::final_value.
   uint64_t boot_id = 0;
   uint64_t sequence = 0;  // Rises with each heartbeat of the process.
-  uint64_t sent_ms = 0;   // On the sender's monotonic clock. Failover::KeepAlive can repeat it.
-  Echo heard = {};        // The latest heartbeat that the sender has received from the receiver.
-  // The sent_ms of the latest such heartbeat that has restarted the sender's timeout. 0: none.
+  // By the sender's monotonic clock. Failover::KeepAlive can send the same value again.
+  uint64_t sent_ms = 0;
+  Echo heard = {};  // The latest heartbeat that the sender has received from the receiver.
+  // The sent_ms of the receiver's latest heartbeat that restarted the sender's failure timeout, or 0. A
+  // primary's lease starts at this time.
   uint64_t lease_ms = 0;
-  uint64_t timeout_ms = 0;  // The sender's own; see FailoverOptions.
+  uint64_t timeout_ms = 0;  // The sender's own FailoverOptions::timeout_ms.
   ElectionState state;
-  VersionVector version_vector;       // DataSet::confirmable.
-  VersionVector partial_writes = {};  // DataSet::PartiallySyncedOf the receiver.
-  VersionVector accepted_parts = {};  // As in EpochRecord.
-  bool is_busy = false;  // The sender is in a long step, so it answers no Syncs and decides nothing.
-  std::string receiver_address = {};  // At which the sender reaches the receiver.
+  VersionVector version_vector;  // The writes that the sender confirms; see DataSet::confirmable.
+  // The receiver's writes that the sender has only from an unfinished catch-up; see
+  // DataSet::PartiallySyncedOf.
+  VersionVector partial_writes = {};
+  VersionVector accepted_parts = {};  // The sender's EpochRecord::accepted_parts.
+  bool is_busy = false;  // The sender is busy with a long group, so it answers no Syncs and changes no role.
+  std::string receiver_address = {};  // The address at which the sender reaches the receiver.
   Dialect dialect = {};
 };
 

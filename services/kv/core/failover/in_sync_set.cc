@@ -9,13 +9,16 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kCloseRoundMs = 1000;
-// The delay before a dropped replica may join again doubles from the first to the second of these. A replica
-// that has stayed in sync for the second one starts without a delay again.
+// A replica that is dropped repeatedly has to wait before it may join again. The delay doubles with each
+// drop, from the minimum to the maximum below. It returns to 0 once the replica has stayed in sync for the
+// maximum delay.
 constexpr uint64_t kRejoinDelayMinMs = 2000;
 constexpr uint64_t kRejoinDelayMaxMs = 60'000;
-// Unanswered writes extend a replica's timeout as if the link had 256 kbit/s. That also lets a busy replica
-// merge and commit a large event after the last frame. The time can be generous: a replica without progress
-// stops its heartbeats, and a refusal or a broken link leaves nothing unanswered.
+// While writes to the replica are unanswered, its timeout is extended by the time that they would take on a
+// link of 256 kbit/s. The extension also gives a busy replica time to apply and commit a large write after
+// the write's last frame has arrived. A long extension does not hide a failure. A replica that hangs stops
+// its heartbeats, and is dropped for that reason. A refusal or a broken connection ends the extension,
+// because no write then counts as unanswered.
 constexpr uint64_t kSlowLinkBytesPerMs = 32;
 
 }  // namespace
@@ -45,7 +48,8 @@ InSyncSet::InSyncSet(const FailoverOptions* options, const ReplicatorView* repli
   UpdateClearance();
 }
 
-// The position is one above the counter, so that the replica has to confirm even a primary without writes.
+// The position is one above the latest counter, so that even a primary without any writes needs a
+// confirmation from its replica.
 uint64_t InSyncSet::position() const {
   return std::max(first_counter_, replicator_.last_written_counter()) + 1;
 }
@@ -100,8 +104,9 @@ void InSyncSet::RenewLease(uint64_t now_ms) {
   clearance_.lease_ends_ms = LeaseEndsMs();
 }
 
-// Suppose that the link is so slow that each echo arrives after its lease has ended. No reply could ever
-// leave. So a late echo does not keep the replica in the set.
+// Notes the lease that the replica's latest heartbeat grants. Suppose that the link is so slow that each echo
+// arrives after its lease has already expired. The primary could then never reply to a client while that
+// replica is in sync. So a late echo does not keep the replica in the in-sync set.
 void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms) {
   if (!Follows(contact)) return;
   if (contact.state().GivesLease(contact.origin()))
@@ -112,7 +117,8 @@ void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms) {
   if (!follower_.is_late) follower_.followed_ms = detector_.running_ms();
 }
 
-// The replica's lag counts only writes that this node has made confirmable, so a slow disk here adds none.
+// Updates the replica's lag and confirmed position. The lag counts only writes that are in this node's
+// DataSet::confirmable, so a slow disk on the primary does not make the replica look slow.
 void InSyncSet::Observe(const Contact& contact) {
   const uint64_t now_ms = detector_.running_ms();
   follower_.lag.Update(now_ms, detector_.Has(contact, follower_.lag.target()),
@@ -120,7 +126,8 @@ void InSyncSet::Observe(const Contact& contact) {
   ObserveEcho(contact, detector_.now_ms());
   const uint64_t frame = replicator_.peers()[contact.index].furthest_frame();
   const bool has_further_frame = std::exchange(follower_.furthest_frame, frame) < frame;
-  // A replica with a full disk takes the frames of ever longer Syncs, and then refuses each of them.
+  // A received frame is progress only for a healthy replica. A replica with a full disk accepts the frames of
+  // ever longer Syncs, and then refuses each Sync.
   if (has_further_frame && contact.state().service_level == ServiceLevel::kNormal)
     follower_.progress_ms = now_ms;
   if (state() == State::kOut) return;
@@ -139,7 +146,8 @@ bool InSyncSet::MayJoin(Rejoin rejoin) const {
   return has_served_delay && !follower_.is_late && IsPeerClose();
 }
 
-// In the middle of a catch-up, the follower may have parts of transactions.
+// Whether a joining replica may enter the in-sync set. Its catch-up must have ended, because in the middle of
+// a catch-up it may have parts of transactions.
 bool InSyncSet::HasCaughtUp(const Contact& contact) const {
   const Peer& peer = replicator_.peers()[contact.index];
   const Origin self = replicator_.me();
@@ -147,27 +155,32 @@ bool InSyncSet::HasCaughtUp(const Contact& contact) const {
          peer.report().incoming.At(self) <= detector_.CounterAt(contact, self);
 }
 
-// Suppose that an in-sync replica needs a catch-up. It refuses that, confirms nothing, and is dropped after
-// the timeout. Dropping it sooner is unsafe, because this node may not have heard of an election yet.
+// Returns why the replica must be dropped, or null.
+//
+// An in-sync replica that needs a catch-up is not dropped immediately. It refuses the catch-up, confirms
+// nothing, and is dropped after the timeout. Dropping it sooner would be unsafe: the replica may have taken
+// part in an election, and only the timeout ensures that this node hears of that election before it continues
+// without the replica.
 const char* InSyncSet::WhyDrop(const Contact& contact) const {
   const uint64_t now_ms = detector_.running_ms();
   if (contact.state().is_stopping) return "is stopping";
   if (contact.state().service_level == ServiceLevel::kUnready && state() == State::kInSync)
-    return "lacks data";
+    return "is missing data";
   if (now_ms - follower_.followed_ms >= detector_.timeout_ms())
-    return follower_.is_late ? "answers too late to confirm the primary" : detector_.WhyUnreached();
-  if (follower_.lacks_rescue) return "lacks the writes of a rescue";
+    return follower_.is_late ? "responds too slowly to renew the primary's lease" : detector_.WhyUnreached();
+  if (follower_.lacks_rescue) return "is missing the writes of a rescue";
   const Peer& peer = replicator_.peers()[contact.index];
-  // A joining replica that follows knows that it is not in sync, so clients need not wait for its timeout.
+  // A joining replica that follows this node knows that it is not in sync, and cannot take over. So it is
+  // safe to drop it without making clients wait for the timeout.
   if (state() == State::kJoining && Follows(contact) && peer.last_refusal() == Refusal::kStorage)
     return "cannot store the writes";
   const uint64_t sending_ms = peer.link().window().bytes() / kSlowLinkBytesPerMs;
   if (now_ms - follower_.progress_ms >= detector_.timeout_ms() + sending_ms)
-    return "does not confirm the writes";
+    return "is not confirming writes";
   return nullptr;
 }
 
-// confirmed: the greatest position that need not wait for this replica.
+// `confirmed`: the highest position whose replies do not have to wait for this replica.
 void InSyncSet::Join(uint64_t confirmed) {
   follower_.state = State::kJoining;
   follower_.base = replicator_.version_vector();
@@ -187,7 +200,8 @@ void InSyncSet::Drop() {
   follower_.lag = LagMeter();
 }
 
-// The throttle stays on across a broken connection, because an overloaded link often breaks.
+// Whether the Throttle currently holds back replies, so that a lagging replica can catch up. The throttle
+// keeps its state across a broken connection, because an overloaded link often breaks.
 bool InSyncSet::AreRepliesHeldBack() {
   if (state() != State::kOut || IsPeerClose()) follower_.throttle = Throttle();
   const Contact* const contact = ContactOfFollower();

@@ -10,14 +10,14 @@
 namespace lamppost::kv {
 namespace {
 
-// Suppose that a catch-up is interrupted, and that its sender loses its disk. The received parts are then
-// *orphaned*. Returns whether the node has such parts that neither it nor its peer has accepted as data.
-bool HasOrphanedParts(const LossEvidence& evidence) {
+// Returns whether this node has a part of a catch-up that no node can finish, because its sender has lost its
+// disk. Writes that this node or its peer has already accepted as regular data (accepted_parts) do not count.
+bool HasUnfinishableCatchUp(const LossEvidence& evidence) {
   const Heartbeat& peer = evidence.detector.latest();
   VersionVector settled = evidence.replicator.version_vector();
   settled.RaiseAll(evidence.record.accepted_parts);
   settled.RaiseAll(peer.accepted_parts);
-  // The latest heartbeat can be older than the parts, so the peer's answers to Syncs count, too.
+  // The peer's latest heartbeat can be older than the received writes, so also use its answers to Syncs.
   for (const Peer& member : evidence.replicator.peers()) {
     if (member.is_retired()) continue;
     settled.RaiseAll(member.report().version_vector);
@@ -27,7 +27,7 @@ bool HasOrphanedParts(const LossEvidence& evidence) {
   return !evidence.replicator.data_state().received.IsCoveredBy(settled);
 }
 
-// Whether the node's latest epoch shows that an earlier store of the peer has served without it.
+// Whether the node's latest epoch shows that an earlier store of the peer has served without this node.
 bool WasDropped(const LossEvidence& evidence) {
   const Epoch& epoch = evidence.state.epoch;
   const auto is_self = [&](const Origin& node) {
@@ -37,14 +37,16 @@ bool WasDropped(const LossEvidence& evidence) {
          absl::c_none_of(epoch.in_sync, is_self);
 }
 
-// Whether the peer's lost store may have got a claim after the two were last in sync. That is impossible if
-// this node has had the latest claim, as has a single node that later gets a peer and a witness.
+// Whether the peer's lost store may have got a claim after the two nodes were last in sync. That is
+// impossible if this node held the most recent claim. An example is a node that ran as the only member, and
+// has only now got a peer and a witness.
 bool MayPeerHaveClaimed(const LossEvidence& evidence) {
   return !evidence.state.is_store_new && !evidence.record.has_claimed_last;
 }
 
-// Returns the loss that an earlier step or process has stored, unless it is the peer's loss or has ended. A
-// loss of both stores ends when an operator gives one of the nodes data.
+// Returns the loss that an earlier step or process has stored. Returns kNone if that loss was only adopted
+// from the peer, or if it is over. A loss of both stores is over once an operator has given one of the nodes
+// data.
 Loss StoredLoss(const LossEvidence& evidence, bool are_both_blank) {
   const Loss stored = evidence.record.loss;
   if (stored == Loss::kBothStores) return are_both_blank ? stored : Loss::kNone;
@@ -55,28 +57,30 @@ Loss StoredLoss(const LossEvidence& evidence, bool are_both_blank) {
 
 }  // namespace
 
-// The first row that applies decides:
+// The peer has a new store, so its earlier store may have had writes that this node is missing. The first row
+// that applies decides. "Record" means the witness's record.
 //
-// | this node                                         | lacks                                     |
-// | has stored a loss that its peer does not report   | those writes, unless that loss has ended  |
-// | is not in sync, and has orphaned parts            | the rest of that Sync                     |
-// | has seen its peer run without the witness         | the writes of the peer's earlier store    |
-// | has not read the record since the peer's start    | an unknown amount; but see below          |
-// | finds its id in the record, and is not new itself | nothing, even if its store has a new name |
-// | finds any other names in the record               | the writes of the peer's earlier store    |
-// | is blank like its peer, but they are registered   | the writes of both earlier stores         |
-// | has no record, and knows that it was dropped      | the writes of the peer's earlier store    |
-// | has a witness that has lost the record            | an unknown amount                         |
-// | otherwise                                         | nothing                                   |
+// | this node                                                   | result                                   |
+// | has stored a loss that was not adopted from its peer        | that loss, unless it is over             |
+// | is not in sync, and has a Sync that no node can finish      | kRestOfSync                              |
+// | has seen its peer run without the witness                   | kWritesOfPeer                            |
+// | has not read the record since the peer's start              | kUnknown, with the exception below       |
+// | finds its node id in the record, and its store is not new   | kNone, even if the store has a new name  |
+// | finds any other names in the record                         | kWritesOfPeer                            |
+// | is blank like its peer, and their addresses are registered  | kBothStores                              |
+// | finds no record, and knows that it was dropped              | kWritesOfPeer                            |
+// | has a witness that has lost the record                      | kUnknown                                 |
+// | otherwise                                                   | kNone                                    |
 //
-// Two new stores are usually a new pair, so they do not wait for a witness that fails to answer.
+// The exception: two new stores are usually a new pair, so they do not wait for a witness if the latest call
+// to that witness has failed.
 Loss FindLossBesideNewStore(const LossEvidence& evidence) {
   const ElectionState& state = evidence.state;
   const bool are_both_blank = state.is_store_blank && evidence.detector.latest().state.is_store_blank;
   if (const Loss stored = StoredLoss(evidence, are_both_blank); stored != Loss::kNone) return stored;
-  if (!state.is_in_sync && HasOrphanedParts(evidence)) return Loss::kRestOfSync;
+  if (!state.is_in_sync && HasUnfinishableCatchUp(evidence)) return Loss::kRestOfSync;
   if (const Witness* const witness = evidence.witness) {
-    if (evidence.record.yields_to_peer && MayPeerHaveClaimed(evidence)) return Loss::kWritesOfPeer;
+    if (evidence.record.leaves_claims_to_peer && MayPeerHaveClaimed(evidence)) return Loss::kWritesOfPeer;
     const std::optional<std::vector<std::string>> named = witness->NamedSinceStartOfPeer();
     if (!named && !(state.is_store_new && witness->has_failed())) return Loss::kUnknown;
     if (named && !named->empty()) {
@@ -89,8 +93,9 @@ Loss FindLossBesideNewStore(const LossEvidence& evidence) {
   return evidence.witness != nullptr && MayPeerHaveClaimed(evidence) ? Loss::kUnknown : Loss::kNone;
 }
 
-// The node to force is the one that has found the loss, because it has the remaining data. Two blank stores
-// find their loss one after the other. The answer must not change in between, so the lower id decides there.
+// The node that has detected the loss is the one to force, because it has the remaining data. Two blank
+// stores both detect the loss, but not at the same moment. The result must be the same before and after the
+// second detection, so in that case the node with the lower id is the one to force.
 bool IsNodeToForce(const Origin& self, const ElectionState& own, const Heartbeat& peer) {
   const bool has_lower_id = self.node_id < peer.sender.node_id;
   if (own.loss == Loss::kBothStores || peer.state.loss == Loss::kBothStores) return has_lower_id;

@@ -1,10 +1,11 @@
-// Finds out whether acknowledged writes have gone with a lost store. A pair that knows of such a loss does
-// not serve until an operator accepts it (Failover::Force).
+// Detects whether acknowledged writes were lost together with a store. A pair that knows of such a loss does
+// not serve until an operator accepts the loss with a forced failover (Failover::Force).
 //
-// Suppose that A serves alone, loses its disk, and starts empty. B then lacks acknowledged writes. Such a
-// loss always involves a *new* store, which has neither served nor been in sync, because a store gets in sync
-// only while no loss is pending. A new store is *blank* unless it began with data. If both stores are blank,
-// only the witness can tell whether an earlier pair has served at their addresses.
+// Suppose that A serves without B, loses its disk, and starts empty. B is then missing acknowledged writes.
+// Such a loss always involves a *new* store, meaning one that has neither served nor been in sync.
+// Replication cannot hide the loss, because a new store does not get in sync while a loss is pending. A new
+// store is also *blank* if it started without data. If both stores are blank, only the witness can tell
+// whether an earlier pair has served at the same addresses.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_LOSS_H_
@@ -18,7 +19,7 @@
 
 namespace lamppost::kv {
 
-// The knowledge of one node.
+// Everything that one node knows about a possible loss.
 struct LossEvidence {
   const ReplicatorView& replicator;
   const ElectionState& state;
@@ -27,12 +28,12 @@ struct LossEvidence {
   const Witness* witness;  // May be null.
 };
 
-// Returns the kind of acknowledged writes that neither this store nor the peer's new one has.
-// REQUIRES: the latest heartbeat of the peer says that its store is new.
+// Returns which acknowledged writes are missing from both this node's store and the peer's new store.
+// REQUIRES: the peer's latest heartbeat says that its store is new.
 Loss FindLossBesideNewStore(const LossEvidence& evidence);
 
-// Whether the operator has to force this node rather than its peer. peer: its latest heartbeat.
-// REQUIRES: one of the two has found a loss.
+// Whether the operator has to force the failover to this node rather than to its peer. `peer`: the peer's
+// latest heartbeat. REQUIRES: one of the two nodes has detected a loss.
 bool IsNodeToForce(const Origin& self, const ElectionState& own, const Heartbeat& peer);
 
 }  // namespace lamppost::kv

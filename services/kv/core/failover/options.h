@@ -1,8 +1,9 @@
-// The times of the fail-over protocol, which derive from the node's timeout.
+// The timeouts and intervals of the failover protocol. Most of them derive from timeout_ms
+// (--failover-timeout).
 //
-// The two nodes may have different timeouts. Each waits for the longer one (FailureDetector::timeout_ms). So
-// the peer never gives up on a node before that node's own timeout has passed, and the times below are safe
-// whatever the peer uses.
+// The two nodes may have different timeouts, and each uses the longer one (FailureDetector::timeout_ms). So a
+// node is never declared dead before its own timeout has passed, and the times below are safe whatever
+// timeout the peer has.
 #ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_OPTIONS_H_
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_OPTIONS_H_
 
@@ -13,38 +14,45 @@ namespace lamppost::kv {
 
 struct FailoverOptions {
   static constexpr uint64_t kTimeoutMinMs = 1000;
-  // After a longer outage, the kernel closes the tunnels anyway; see SetKeepalive.
+  // A longer timeout would not help, because after a longer outage the kernel closes the tunnels (forwarded
+  // client connections) between the nodes anyway; see SetKeepalive.
   static constexpr uint64_t kTimeoutMaxMs = 30'000;
-  // Heartbeats stay frequent with a long timeout, because the peer may have a short one, and a short lease.
+  // Heartbeats stay frequent even with a long timeout, because the peer may have a short timeout and
+  // therefore a short lease.
   static constexpr uint64_t kHeartbeatMaxMs = 100;
 
-  // A node is lost after this time without a heartbeat. Only time in which the observer was running counts.
+  // The peer is declared dead after this long without a heartbeat. Only time in which this node was running
+  // counts.
   uint64_t timeout_ms = 2000;
-  // How long a node without primary and witness waits for a peer with newer writes. UINT64_MAX: for ever.
+  // How long a node that has no primary and no witness waits for a peer that may have newer writes
+  // (--failover-wait). UINT64_MAX: forever.
   uint64_t wait_ms = 30'000;
-  // A store that has neither served nor been in sync waits for ever, whatever wait_ms is.
+  // If set, a node whose store has neither served nor been in sync waits forever, regardless of wait_ms.
   bool awaits_first_sync = false;
-  uint64_t drain_ms = 500;  // The time for the outstanding replies of a primary that hands over.
+  // How long a primary may take to deliver its outstanding replies during a handover.
+  uint64_t drain_ms = 500;
 
   constexpr uint64_t heartbeat_ms() const { return std::min(timeout_ms / 20, kHeartbeatMaxMs); }
   // How long a primary may reply after it has sent a heartbeat that its replica has echoed.
   constexpr uint64_t lease_ms() const { return timeout_ms / 2; }
-  // The running time between two groups. The rest of a longer interval is a pause.
+  // The most running time (failure_detector.h) that can pass between two groups. The rest of a longer
+  // interval is treated as a pause of this node.
   constexpr uint64_t step_max_ms() const { return timeout_ms / 8; }
-  // After such a pause, the peers may have given up on this node. Their timeout begins with the latest
-  // heartbeat that the node has echoed, up to two periods before the pause.
+  // After a pause of this length, the peer may have declared this node dead. The peer's timeout starts at the
+  // latest heartbeat that this node has echoed, up to two heartbeat intervals before the pause.
   constexpr uint64_t long_pause_ms() const { return timeout_ms - 2 * heartbeat_ms(); }
-  // How long a shutdown waits for its hand-over, which may first have to drop a silent replica.
+  // How long a shutdown waits for the handover, which may first have to drop a silent replica.
   constexpr uint64_t stop_ms() const { return timeout_ms + 3000; }
 
-  // How much longer than the timeout a replica waits before it claims. So the primary wins a cut in which
-  // both reach the witness.
+  // How much longer than the timeout a replica waits before it tries to get a claim. So if a network
+  // partition separates the nodes but both reach the witness, the primary gets the claim.
   constexpr uint64_t head_start_ms() const { return std::min(timeout_ms / 4, 5 * kHeartbeatMaxMs); }
-  // How long a call to the witness may take, before the witness counts as lost.
+  // How long a read from the witness may take before the witness is treated as unreachable.
   constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
-  // A write waits longer for its answer. Once it has taken effect, the peer cannot claim instead.
+  // How long a write to the witness may take. A write gets more time than a read, because giving up early
+  // does not help: a slow write may still take effect, and the peer then cannot get the claim either.
   constexpr uint64_t witness_write_ms() const { return timeout_ms * 5; }
-  // How long clients wait at a node that may not serve, before they get errors.
+  // How long clients wait on a node that is not allowed to serve before they get errors.
   constexpr uint64_t refusal_delay_ms() const { return timeout_ms * 3 / 2; }
 };
 
@@ -65,7 +73,8 @@ constexpr bool CheckFailoverTimes() {
                 "a node that starts alone tries a claim before it refuses its clients");
   return true;
 }
-// All times are linear between these three timeouts.
+// All derived times are linear in the timeout between these three values, so checking them covers the whole
+// range.
 static_assert(CheckFailoverTimes<FailoverOptions::kTimeoutMinMs>() &&
               CheckFailoverTimes<20 * FailoverOptions::kHeartbeatMaxMs>() &&
               CheckFailoverTimes<FailoverOptions::kTimeoutMaxMs>());

@@ -9,8 +9,7 @@ namespace lamppost::kv {
 absl::Status NoPrimary(absl::string_view why) {
   constexpr int64_t kRetryDelayMs = 100;
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kNoPrimary,
-                            absl::StrCat("retry, or use the other node, because this one ", why),
-                            kRetryDelayMs);
+                            absl::StrCat(why, "; retry, or use the other node"), kRetryDelayMs);
 }
 
 absl::Status PrimaryLost(absl::string_view why) {

@@ -5,8 +5,9 @@
 
 namespace lamppost::kv {
 
-// Measures the link's capacity, which shows only while the link is busy. A message can take longer than a
-// period, so a measurement ends with a delivery. Without any delivery, the link is broken, not slow.
+// Measures the link's bandwidth, which is possible only while the link is saturated. One message can take
+// longer than kPeriodMs, so a measurement ends only with a delivery. A link that delivers nothing is broken
+// rather than slow, and gives no measurement.
 void Throttle::MeasureLink(uint64_t now_ms, const Traffic& traffic) {
   const uint64_t before = std::exchange(delivered_bytes_, traffic.delivered_bytes);
   if (!traffic.is_link_busy || delivered_bytes_ < before) return measurement_.reset();

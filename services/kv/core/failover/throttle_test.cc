@@ -5,8 +5,8 @@
 namespace lamppost::kv {
 namespace {
 
-// A client writes a batch whenever it has the reply to the previous one. Returns its bytes per millisecond in
-// the second minute.
+// Simulates a client that writes a batch whenever it has the reply to the previous one. Returns the client's
+// throughput in the second minute, in bytes per millisecond.
 uint64_t ClientRate(uint64_t batch_bytes, uint64_t link_bytes_per_ms, bool is_link_busy,
                     uint64_t message_ms = 1) {
   Throttle throttle;

@@ -14,11 +14,14 @@ std::vector<KeyHash> WrittenKeys(absl::Span<const KeyChange> changes) {
 }
 
 void UnconfirmedKeys::Add(Commit commit, const Route& route) {
-  // A replica runs no commands, and fsyncs all of its data with the epoch that makes it the primary.
+  // A replica need not track keys. It runs no commands, and if it becomes the primary, the commit of its new
+  // epoch fsyncs all of its data.
   if (route.kind == Route::Kind::kTunnel) commit.keys.clear();
   if (commit.keys.empty()) commit.fsync = 0;
   if (std::exchange(route_version_, route.version) != route.version) {
-    // The new position covers the earlier commits, but can be lower than theirs after a new incarnation.
+    // When the replica confirms the new commit's position, it also has the earlier commits. Their own
+    // positions are cleared, because positions can start lower in a new incarnation, and a higher old
+    // position would then block all later commits.
     for (Commit& earlier : commits_) earlier.position = 0;
     first_of_route_ = latest() + 1;
   } else if (commit.keys.empty()) {

@@ -8,7 +8,7 @@
 namespace lamppost::kv {
 namespace {
 
-// The time between two reads: while the record is as it should be, and otherwise.
+// The time between two reads: kWatchMs while the record is as it should be, otherwise kRetryMs.
 constexpr uint64_t kWatchMs = 1000;
 constexpr uint64_t kRetryMs = 250;
 constexpr uint64_t kRewriteMs = 10'000;
@@ -54,20 +54,20 @@ void Witness::Receive(WitnessAnswer answer) {
 }
 
 void Witness::GiveUp() {
-  if (std::exchange(aim_, Aim::kWatch) == Aim::kWatch) return;
+  if (std::exchange(intent_, Intent::kWatch) == Intent::kWatch) return;
   has_claim_ = false;
   claim_result_ = ClaimResult::kNone;
   Call(Phase::kReading, {});
 }
 
-std::string Witness::Step(Aim aim) {
-  if (aim != aim_) {
+std::string Witness::Step(Intent intent) {
+  if (intent != intent_) {
     GiveUp();
-    aim_ = aim;
+    intent_ = intent;
     Call(Phase::kReading, {});
-    if (aim == Aim::kClaim) claim_result_ = ClaimResult::kPending;
+    if (intent == Intent::kClaim) claim_result_ = ClaimResult::kPending;
   }
-  has_claim_ |= aim_ == Aim::kClaim && is_forced_;
+  has_claim_ |= intent_ == Intent::kClaim && is_forced_;
   if (const std::optional<WitnessAnswer> answer = std::exchange(answer_, std::nullopt)) {
     if (!answer->status.ok()) {
       absl::IsAborted(answer->status) ? Pause() : Fail(answer->status.message());
@@ -82,7 +82,7 @@ std::string Witness::Step(Aim aim) {
       phase_ == Phase::kWriting && detector_.running_ms() >= write_ms_ + options_.witness_call_ms();
   if (detector_.running_ms() >= due_ms_) {
     if (IsCalling()) {
-      Fail("does not answer");
+      Fail("does not respond");
       NoteClaimResult();
     }
     Call(Phase::kReading, {});
@@ -90,9 +90,10 @@ std::string Witness::Step(Aim aim) {
   return phase_ == Phase::kAwaitingEcho ? ReleaseAfterEcho() : "";
 }
 
-// Call it at the end of an attempt, which is a read and possibly a write.
+// Updates the status at the end of an attempt to get a claim. An attempt is a read, possibly followed by a
+// write.
 void Witness::NoteClaimResult() {
-  if (aim_ != Aim::kClaim) return;
+  if (intent_ != Intent::kClaim) return;
   using enum ClaimResult;
   claim_result_ = has_claim_ ? kGranted : has_failed() ? kUnanswered : kRefused;
 }
@@ -120,7 +121,7 @@ void Witness::Write(std::vector<std::string> stores) {
 }
 
 void Witness::Pause() {
-  const bool is_right = has_claim_ || (aim_ != Aim::kClaim && Names(store_) && stores_.size() == 2);
+  const bool is_right = has_claim_ || (intent_ != Intent::kClaim && Names(store_) && stores_.size() == 2);
   phase_ = Phase::kIdle;
   due_ms_ = detector_.running_ms() + (is_right ? kWatchMs : kRetryMs);
 }
@@ -154,9 +155,9 @@ void Witness::OnRead(const WitnessAnswer& answer) {
   if (has_claim_) {
     if (stores_.empty() || (is_forced_ && stores_ != std::vector{store_})) Write({store_});
     if (!IsCalling() && MustRegister()) Call(Phase::kRegistering, {});
-  } else if (aim_ == Aim::kClaim) {
+  } else if (intent_ == Intent::kClaim) {
     if (Names(store_)) Write({store_});
-  } else if (aim_ == Aim::kRelease && peer() != nullptr) {
+  } else if (intent_ == Intent::kRelease && peer() != nullptr) {
     const bool is_due = is_write_failing_ || detector_.running_ms() >= write_ms_ + kRewriteMs;
     if (NamesBoth(*peer()) && !is_due && !MustRegister()) return;
     phase_ = Phase::kAwaitingEcho;
@@ -164,7 +165,8 @@ void Witness::OnRead(const WitnessAnswer& answer) {
   }
 }
 
-// The writer of the record may be serving alone.
+// Handles a record that an incompatible release has written. Its writer may be serving without this node, so
+// the claim ends unless this node is forced.
 void Witness::OnUnknownRecord() {
   has_claim_ &= is_forced_;
   Fail("has a record from an incompatible release; run that release, or stop one node and force the other");
@@ -175,12 +177,16 @@ void Witness::OnWritten() {
   is_write_failing_ = detector_.running_ms() >= write_ms_ + options_.witness_call_ms();
   stores_ = std::move(writing_);
   if (stores_.empty()) return Call(Phase::kReading, {});
-  has_claim_ = aim_ == Aim::kClaim;
+  has_claim_ = intent_ == Intent::kClaim;
   Pause();
 }
 
-// Suppose that the peer has won a claim unnoticed. Its echo of a heartbeat from after the read proves that it
-// has given that claim up. A later claim has the same condition as the release, so one of the two fails.
+// Writes "both" once the replica has echoed a heartbeat that was sent after the latest read. Returns a
+// warning for the log, or an empty string.
+//
+// Suppose that the peer has got a claim that this node has not noticed. The echo proves that the peer has
+// ended that claim. If the peer tries to get another one, its write has the same version condition as this
+// write, so one of the two fails.
 std::string Witness::ReleaseAfterEcho() {
   const Contact* const replica = peer();
   if (replica == nullptr || !SharesWitness(*replica) || !SharesFinalId(*replica)) return "";
@@ -193,7 +199,7 @@ std::string Witness::ReleaseAfterEcho() {
   }
   Write({store_, StoreNameOf(*replica)});
   if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
-  return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
+  return absl::StrCat("replacing the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
                       "; if they were lost without a copy, so are the latest acknowledged writes");
 }
 
@@ -201,7 +207,7 @@ bool Witness::Names(const std::string& store) const {
   return absl::c_linear_search(stores_, store);
 }
 
-// Whether it has the node id of this node or of the reached peer, but is not that node's present store.
+// Whether `store` has the node id of this node or of the reached peer, but is not that node's current store.
 bool Witness::IsOtherStore(const std::string& store) const {
   const std::string node_id = NodeIdOf(store);
   if (node_id == replicator_.options().node_id) return store != store_;
@@ -212,13 +218,15 @@ bool Witness::NamesBoth(const Contact& peer) const {
   return stores_.size() == 2 && Names(store_) && Names(StoreNameOf(peer));
 }
 
-// One URL, such as that of localhost, can lead each node to another witness.
+// Whether both nodes use the same witness. Equal URLs are not enough, because a URL such as localhost can
+// lead each node to a different witness.
 bool Witness::SharesWitness(const Contact& peer) const {
   const WitnessState& other = peer.state().witness;
   return other.url == own_.url && other.incarnation == own_.incarnation && own_.incarnation != 0;
 }
 
-// A node with a provisional id may come to look for the record under another one.
+// Whether both nodes have the same final cluster id. The cluster id selects the record, so a node with a
+// provisional id may later look for a different record.
 bool Witness::SharesFinalId(const Contact& peer) const {
   const ClusterId& own = replicator_.cluster_id();
   return own.is_final && replicator_.peers()[peer.index].report().cluster_id == own;
@@ -246,16 +254,18 @@ bool Witness::IsPairReplaced() const {
 
 std::string Witness::WhyNoClaim() const {
   if (!error_.empty()) return absl::StrCat("the witness ", own_.url, " ", error_);
-  if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not answered yet");
+  if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not responded yet");
   if (Names(store_)) return "";
   if (stores_.empty()) return "the witness has no record of this pair";
   if (stores_.size() > 1 || IsOtherStore(stores_[0]))
-    return "the witness's record is about other data than this node has now";
+    return "the witness's record refers to a different store than this node's current store";
   const std::string holder = NodeIdOf(stores_[0]);
-  return absl::StrCat("the witness has let ", holder, " serve alone, and ", holder, " may still be serving");
+  return absl::StrCat("the witness has allowed ", holder, " to run without a replica, and ", holder,
+                      " may still be serving");
 }
 
-// The first row that applies decides. Mistakes of the set-up come first, because waiting does not end them.
+// Returns why automatic failover is not ready, or an empty string. Configuration errors are reported first,
+// because waiting does not fix them.
 std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   const Contact* const other = peer();
   if (replicator_.members().count() == 1)
@@ -268,14 +278,14 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
   if (own_.incarnation == 0) return WhyNoClaim();
   if (other == nullptr) {
     return detector_.HearsIncompatiblePeer() ? "the other node runs an incompatible release"
-                                             : "the other node does not answer";
+                                             : "the other node does not respond";
   }
   if (other->state().witness.incarnation == 0)
     return absl::StrCat(other->node_id(), " cannot use the witness");
   if (!SharesWitness(*other))
-    return absl::StrCat(other->node_id(), " reaches another witness at ", own_.url, " than this node");
+    return absl::StrCat(other->node_id(), " reaches a different witness at ", own_.url, " than this node");
   if (!are_both_in_sync) return "the nodes are not in sync";
-  if (is_write_failing_ && aim_ == Aim::kRelease)
+  if (is_write_failing_ && intent_ == Intent::kRelease)
     return absl::StrCat("the witness ", own_.url, " does not store writes in time; check its disk");
   return NamesBoth(*other) ? "" : "the witness's record does not name both nodes yet";
 }

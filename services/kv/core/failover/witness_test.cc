@@ -1,4 +1,5 @@
-// The rules of the witness, one at a time. Node A is real; the test speaks for B and for the witness.
+// Tests the rules of the witness one at a time. Node A is a real Failover, and the test plays node B and the
+// witness.
 #include "services/kv/core/failover/witness.h"
 
 #include <functional>
@@ -45,7 +46,7 @@ class WitnessTest : public testing::ReplicatorTest {
     EXPECT_TRUE(cluster_.replicator(0).IsIncarnationDecided());
   }
 
-  // Takes effect with the next Restart.
+  // Changes A's stored EpochRecord. The change takes effect with the next Restart.
   void ChangeStoredState(const std::function<void(EpochRecord*)>& change) {
     EpochRecord record = ReadEpochRecord(cluster_.disk(0)).value();
     change(&record);
@@ -135,7 +136,7 @@ class WitnessTest : public testing::ReplicatorTest {
     return TakeWrite();
   }
   bool IsWriting() const { return call_ && (call_->record || call_->registers); }
-  // The record of the result has only the stores.
+  // Returns A's pending write to the witness, if any, with the protocol version removed from its record.
   std::optional<WitnessCall> TakeWrite() {
     if (!IsWriting()) return std::nullopt;
     if (call_->record)
@@ -159,11 +160,12 @@ class WitnessTest : public testing::ReplicatorTest {
   const std::string& Problem() const { return a_->status().witness->problem; }
 
   std::unique_ptr<Failover> a_;
-  std::optional<WitnessCall> call_;  // The latest one, until the test takes it.
+  std::optional<WitnessCall> call_;  // A's latest call to the witness, until the test takes it.
   Timestamp version_ = {0, {"W", kIncarnation}};
-  std::string record_version_ = ToWord(kProtocolVersion);  // Of the records that the reads find.
-  std::optional<bool> is_registered_;                      // What the reads find.
-  std::optional<uint64_t> echoed_ms_;                      // Unset: B echoes A's latest heartbeat.
+  // The protocol version in the records that A reads.
+  std::string record_version_ = ToWord(kProtocolVersion);
+  std::optional<bool> is_registered_;  // Whether A's reads find the addresses registered.
+  std::optional<uint64_t> echoed_ms_;  // Unset: B echoes A's latest heartbeat.
   Dialect dialect_of_b_;
   uint64_t timeout_of_b_ms_ = FailoverOptions().timeout_ms;
 };
@@ -308,7 +310,8 @@ TEST_F(WitnessTest, CleansUpWithoutThePeerOnlyWithAClaim) {
   EXPECT_TRUE(a.peers()[0].is_given_up());
 }
 
-// A late "both" with that version may still be on its way. Only a new version defeats it.
+// A delayed write of "both" with that version as its condition may still be in flight. Only a new version
+// makes that write fail.
 TEST_F(WitnessTest, ClaimWritesOnTheConditionOfItsVersionEvenIfTheRecordAlreadySaysSo) {
   Pass(2700, std::nullopt);
   const std::optional<WitnessCall> write = Show(OnlyA());
@@ -331,7 +334,7 @@ TEST_F(WitnessTest, NodeThatTheRecordDoesNotNameRefusesItsClientsWhateverItsWait
   EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
   EXPECT_FALSE(a_->status().is_ready);
   EXPECT_TRUE(absl::StrContains(a_->status().detail, "hand-over --force")) << a_->status().detail;
-  EXPECT_EQ(Problem(), "the other node does not answer");
+  EXPECT_EQ(Problem(), "the other node does not respond");
 }
 
 TEST_F(WitnessTest, NodeThatFollowsAgainIgnoresTheSuccessOfItsClaim) {
@@ -415,7 +418,7 @@ TEST_F(WitnessTest, PairRegistersItsAddressesBeforeItIsProtected) {
   EXPECT_EQ(TakeWrite().value_or(WitnessCall()).record, Both());
 }
 
-// The nodes may have got another secret, or the peer another address.
+// Since the last registration, the nodes may have got a different secret, or the peer a different address.
 TEST_F(WitnessTest, NodeThatServesAloneRegistersAgainEvenAfterARestart) {
   Pass(300, PrimaryB());
   Restart();
@@ -465,7 +468,8 @@ TEST_F(WitnessTest, DroppedReplicaClaimsAlthoughTheHeartbeatsOfItsPrimaryGoOn) {
   EXPECT_EQ(a_->status().primaries_met, 0u);
 }
 
-// The replica may be about to win a claim.
+// A replica that believes that it was dropped may be about to get a claim, so its echo must not count as a
+// lease.
 TEST_F(WitnessTest, ReplicaGivesNoLeaseUntilItKnowsThatItIsInSync) {
   Pass(2700, std::nullopt);
   Accept(Show(OnlyA()));
@@ -570,7 +574,7 @@ TEST_F(WitnessTest, NobodyReleasesWhileTheNodesReachDifferentWitnesses) {
   for (const auto& [witness, problem] :
        {std::pair(WitnessState(), "B has no witness"),
         {{"http://v:8000", 0xB1, kIncarnation}, "B has the witness http://v:8000"},
-        {{kUrl, 0xB1, kIncarnation + 1}, "B reaches another witness"}}) {
+        {{kUrl, 0xB1, kIncarnation + 1}, "B reaches a different witness"}}) {
     ElectionState of_b = ReplicaB();
     of_b.witness = witness;
     Show("", of_b);
@@ -591,7 +595,7 @@ TEST_F(WitnessTest, ReturningReplicaIsReadyOnceTheRecordNamesIt) {
 TEST_F(WitnessTest, ReturningReplicaDoesNotWaitForAWitnessThatIsDown) {
   Pass(3500, PrimaryB());
   EXPECT_TRUE(a_->status().is_ready);
-  EXPECT_EQ(Problem(), "the witness http://w:8000 does not answer");
+  EXPECT_EQ(Problem(), "the witness http://w:8000 does not respond");
 }
 
 TEST_F(WitnessTest, RestartedReplicaOutwaitsTheLeaseOfAPrimaryWithALongerTimeout) {
@@ -618,7 +622,7 @@ TEST_F(WitnessTest, NodeInTheMiddleOfACatchUpDoesNotClaim) {
   EXPECT_TRUE(absl::StrContains(a_->status().detail, "catch-up")) << a_->status().detail;
 }
 
-// The catch-up came from an incarnation of B that has lost its disk since.
+// The unfinished catch-up came from an incarnation of B that has since lost its disk.
 TEST_F(WitnessTest, PartsThatTheNodeHadWhileItWasInSyncBarNoLaterClaim) {
   SyncMessage chunk = ValidMessage();
   chunk.last = false;
@@ -674,7 +678,7 @@ class NewPeerTest : public WitnessTest {
     state.is_store_new = true;
     return state;
   }
-  // Answers the read that may have begun before B's start, and the next one.
+  // Answers two reads with this record, because the first read may have begun before B's start.
   void ShowTwice(const std::string& record, const ElectionState& of_b) {
     for (int read = 0; read < 2; ++read) Show(record, of_b);
     Pass(100, of_b);
@@ -697,7 +701,7 @@ TEST_F(NewPeerTest, PairWaitsForAnOperatorIfTheRecordNamesOnlyTheLostStore) {
   EXPECT_TRUE(Replies());
 }
 
-// B has claimed during a cut, and its disk is empty when the cut ends.
+// B has got a claim during a network partition, and has an empty disk when the partition ends.
 TEST_F(NewPeerTest, PrimaryWithoutAClaimTrustsNoReadFromBeforeTheStartOfItsPeer) {
   ElectA();
   Show(Both(), ReplicaB());

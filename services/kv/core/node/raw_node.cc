@@ -28,8 +28,8 @@ absl::Status DiskFull(const RawNode::FreeSpace& space) {
 
 absl::Status FilesDeleted() {
   return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kFilesDeleted,
-                            "the node rejects writes: files of its store were deleted; restart nothing, and "
-                            "follow 'lamppost health'",
+                            "the node rejects writes: files of its store were deleted; do not restart any "
+                            "node, and follow 'lamppost health'",
                             1000);
 }
 
@@ -66,7 +66,8 @@ void RawNode::Begin(uint64_t unix_us) {
   is_in_group_ = true;
   ++groups_;
   began_ms_ = NowMs();
-  // The connections that have waited for unconfirmed writes are closed by now.
+  // If the node has stopped serving, the connections that waited for unconfirmed writes are closed by now. So
+  // no client can get a reply to those writes any more.
   if (failover_ != nullptr && !Serves() && failover_->route().kind != Route::Kind::kDrain)
     replicator_->pair()->DiscountUnconfirmed();
   replicator_->Begin(began_ms_, unix_us);
@@ -87,10 +88,14 @@ void RawNode::Receive(LinkId link, const SyncMessage& message) {
   RunReadOnly();
 }
 
-// Only the primary merges a rescue. A replica would miss the writes of clients that happen meanwhile.
+// In a pair, only the primary merges rescued writes. A node must refuse a rescue if clients have made writes
+// that the rescued store has not seen (RESCUE_TOO_LATE). A replica cannot make that check, because it may not
+// have the latest client writes yet.
 //
-// Suppose that A has got a new store, and has then served alone. B misses those writes of clients, too. So a
-// node that waits for such a successor merges nothing. After a loss, the successor waits as well.
+// Suppose that A's old store is being rescued into B, and that A has since served with a new store. B may be
+// missing A's recent client writes, so B cannot make that check either. So if the owner of the rescued store
+// has a newer incarnation, a node that is not serving refuses the rescue. The exception is a pending data
+// loss, because then A is not serving either.
 absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
   if (failover_ != nullptr && failover_->route().kind == Route::Kind::kTunnel) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
@@ -111,11 +116,11 @@ absl::StatusOr<bool> RawNode::Rescue(RescuePart part) {
   return is_merged;
 }
 
-// | the write    | waits while                                                                        |
-// | not undoable | IsOverloaded, or an earlier such write waits                                       |
-// | undoable     | MustDefer, or any write waits                                                      |
-// | long         | the group has other undoable writes; for up to a second, while any are unconfirmed |
-// | read-only    | its kind has used up its share of the time                                         |
+// | a write that is | waits while                                                                        |
+// | not undoable    | IsOverloaded holds, or an earlier write of this kind waits                         |
+// | undoable        | MustDefer holds, or any write waits                                                |
+// | long            | the group has other undoable writes, or any write is unconfirmed (at most 1 s)     |
+// | read-only       | read-only transactions have used up their TimeShare                                |
 void RawNode::Propose(Write write) {
   const bool is_undoable = write.proposal.is_undoable;
   if (write.read_only_rank) {
@@ -145,7 +150,8 @@ bool RawNode::MustDefer() const {
   return IsOverloaded() || (undoable_writes_ > 0 && NowMs() >= began_ms_ + kGroupMs);
 }
 
-// A long write waits for confirmations only until it is due, because evictions and merges may never pause.
+// A long write waits for unconfirmed writes only until long_write_due_ms_. Evictions and incoming writes from
+// the peer can keep some write unconfirmed at all times, so the long write might otherwise wait forever.
 bool RawNode::MayRunFirstWaiting() const {
   if (waiting_.empty() || MustDefer()) return false;
   if (!waiting_.front().is_long) return true;
@@ -171,7 +177,8 @@ void RawNode::RunWaitingWrites() {
 
 void RawNode::Run(Write write) {
   if (write.route_version && (!Serves() || *write.route_version != failover_->route().version)) {
-    rejected_.push_back({write.proposal.id, NoPrimary("is changing its role"), /*is_undoable=*/true});
+    rejected_.push_back(
+        {write.proposal.id, NoPrimary("this node is changing its role"), /*is_undoable=*/true});
     return;
   }
   if (write.proposal.is_undoable) ++undoable_writes_;
@@ -182,7 +189,8 @@ void RawNode::Run(Write write) {
   AnnounceKeyChanges();
 }
 
-// Runs after each write, so that a blocked reader sees a new entry before the next write can remove it.
+// Runs the waiting read-only transactions. It is called after each write, so that a client with a blocking
+// read sees a new entry before the next write can remove it.
 void RawNode::RunReadOnly() {
   while (!read_only_.empty()) {
     const uint64_t began_us = host_.now_us();
@@ -215,7 +223,8 @@ Output* RawNode::Stage() {
   return &output_;
 }
 
-// No counter may be issued after ReleaseClock, so the messages of this group are discarded.
+// A message can carry a new Lamport counter, and no such counter may leave the node after ReleaseClock. So
+// the messages of this group are discarded.
 Output* RawNode::StageLast() {
   LAMPPOST_CHECK(!is_in_group_, "the previous group has ended");
   is_in_group_ = true;
@@ -249,7 +258,8 @@ void RawNode::EndFsync(uint64_t commit) {
   has_fsynced_ |= pipeline_.fsynced() > before;
 }
 
-// A heartbeat or a call to the witness shows the stored state of the fail-over, so both wait for its fsync.
+// A heartbeat or a call to the witness reveals Failover's stored state, so both are released only after the
+// fsync of that state.
 RawNode::Ready RawNode::TakeReady() {
   Ready ready;
   ready.sendable = pipeline_.TakeSendable();
@@ -277,11 +287,13 @@ absl::Status RawNode::CommitAndFsync() {
 
 // Long steps.
 
-// A step counts as hanging only after the time for an fsync, because RocksDB runs one when it begins a log.
+// An operation counts as hanging only after the time that an fsync may take, because any write to the store
+// can include an fsync: RocksDB runs one whenever it starts a new log file.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
   const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
   if (is_stuck || HasDiskStalled()) return std::nullopt;
-  // Failover::Step takes long while it plans a large undo. The node is then alive, but sends no heartbeats.
+  // Failover::Step can take long while it plans a large rollback. The node is then alive, but sends no
+  // heartbeats.
   if (failover_ == nullptr || groups_ == 1 || is_deciding_) return Failover::Liveness();
   feed();
   return failover_->KeepAlive(NowMs());
@@ -293,13 +305,16 @@ const char* RawNode::WhyAbortCommand() const {
 
 // Between groups.
 
-// With less than four reserves to spare, the disk is *short*. That leaves time and room to remove the data
-// that absent members hold back, and to compact it away.
+// Decides which writes the node refuses for lack of disk space.
 //
-// | less than                          | the node stores only                              |
-// | the reserve is spare               | deletions, and the writes of its peers            |
-// | a quarter of the reserve is spare  | deletions                                         |
-// | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
+// The disk is *short* if spare_bytes is less than four times the reserve. The node may then stop waiting for
+// absent members (Membership::ReviewAbsences). The margin leaves enough time and space to remove the data
+// that was kept for those members, and to compact the store.
+//
+// | if                               | the node stores only                                    |
+// | spare_bytes < reserve_bytes      | deletions, and the writes of its peers                  |
+// | spare_bytes < reserve_bytes / 4  | deletions                                               |
+// | free_bytes < reserve_bytes / 32  | nothing, because a failed commit terminates the process |
 void RawNode::ReportFreeSpace(const FreeSpace& space) {
   const std::optional<absl::Status> refusal = replicator().WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.

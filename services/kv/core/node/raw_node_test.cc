@@ -24,7 +24,7 @@ class RawNodeTest : public ::testing::Test {
     for (int group = 0; group < 3; ++group) RunGroup({});
   }
 
-  // A Redis command that takes this long.
+  // Returns a Redis write that takes `duration_ms` to run.
   RawNode::Write Command(ProposalId id, uint64_t duration_ms, bool is_long = false) {
     RawNode::Write write = {.proposal = {}, .is_long = is_long};
     write.proposal.id = id;

@@ -1,5 +1,5 @@
-// Limits one kind of work to half of a thread's time. After work that has taken long, no further work may
-// begin for just as long. So the thread's other work waits for one such step at most.
+// Limits one kind of work to half of a thread's time. After a long step of that work, the next step has to
+// wait for as long as the previous one took. So the thread's other work is delayed by at most one step.
 //
 // Pure; not thread-safe. Times are microseconds of a monotonic clock.
 #ifndef LAMPPOST_SERVICES_KV_CORE_NODE_TIME_SHARE_H_
@@ -12,11 +12,13 @@ namespace lamppost::kv {
 
 class TimeShare {
  public:
-  // Orders the work that waits, the lowest one first. A client that has had no step yet has the rank 0.
+  // The priority of waiting work; the lowest rank runs first. A client that has not run a step yet has rank
+  // 0.
   using Rank = uint64_t;
 
-  // Returns the rank of a client whose latest step has just ended. Each millisecond of that step puts it back
-  // by a second, so cheap clients pass costly ones. Ranks are times, so no client waits for ever.
+  // Returns the rank of a client whose step has just ended after `step_us`. Each millisecond of the step adds
+  // a second to the rank, so clients with cheap steps overtake those with expensive ones. The rank of a
+  // waiting client stays fixed while new ranks rise with the clock, so cheap steps cannot starve that client.
   static Rank RankAfter(uint64_t step_us, uint64_t now_us) { return now_us + 1000 * step_us; }
 
   // Returns how long the next work has to wait; 0 if it may begin.
@@ -28,10 +30,10 @@ class TimeShare {
   }
 
  private:
-  // Short steps follow each other without a pause, until they add up to this time.
+  // Short steps may run back to back until they add up to this time.
   static constexpr uint64_t kCreditUs = 5000;
 
-  uint64_t repaid_us_ = 0;  // When the other work has had as much time.
+  uint64_t repaid_us_ = 0;  // The time at which the thread's other work will have had an equal share.
 };
 
 }  // namespace lamppost::kv

@@ -1,4 +1,4 @@
-// Clean-up without an absent member, and the return of that member.
+// Tests garbage collection without an absent member, and the return of that member.
 #include <gtest/gtest.h>
 
 #include <functional>
@@ -19,11 +19,12 @@ namespace {
 
 class AbsentMemberTest : public testing::ReplicatorTest {
  protected:
-  using Values = std::map<std::string, std::string>;  // An element goes by "key.name".
+  using Values = std::map<std::string, std::string>;  // An element has the key "key.name".
   static constexpr testing::NodeIndex kA = 0, kB = 1;
   static constexpr uint64_t kGiveUpMs = 15'000;
   static constexpr uint64_t kHourMs = 3'600'000;
-  static constexpr char kGreeting[] = "greeting";  // A node without any write of its peer counts as new.
+  // Each node writes this key first, because a node without any write of its peer counts as new.
+  static constexpr char kGreeting[] = "greeting";
 
   explicit AbsentMemberTest(uint64_t tombstone_retention_ms = 0)
       : ReplicatorTest({.chunk_bytes = 300, .tombstone_retention_ms = tombstone_retention_ms}) {
@@ -97,7 +98,7 @@ class AbsentMemberTest : public testing::ReplicatorTest {
   uint64_t TombstonesAt(testing::NodeIndex node) const {
     return cluster_.replicator(node).data_state().tombstones;
   }
-  // Includes expired values and dead elements, as long as they take room.
+  // Returns the node's stored values, including expired values and dead elements that still use disk space.
   Values StoredAt(testing::NodeIndex node) const {
     Values values;
     for (const auto& [key, version] : testing::Dump(cluster_.disk(node), testing::Tombstones::kLeftOut)) {
@@ -119,7 +120,7 @@ class AbsentMemberTest : public testing::ReplicatorTest {
     }
     return values;
   }
-  // Ends the cut, and returns the data on which the nodes agree.
+  // Ends the network partition, and returns the data on which the nodes converge.
   Values Rejoin() {
     Mend();
     Pass(20'000);
@@ -235,8 +236,9 @@ TEST_F(AbsentMemberTest, AnUndoBringsBackNoKeyThatThePeerHasDeletedAndForgotten)
   EXPECT_EQ(Losers(), (Values{{"job", "2"}}));
 }
 
-// One node writes keys that the other one deletes and forgets. The parameters: whether the writer gives the
-// deleter up, too, and whether the writer's messages arrive first. Of two full Syncs, that of A comes first.
+// One node writes keys that the other node deletes, and whose tombstones it collects. The parameters say
+// whether the writer also stops waiting for the deleter, and whether the writer's messages arrive first. If
+// both nodes need a full Sync, A sends first.
 class ReturnTest : public AbsentMemberTest, public ::testing::WithParamInterface<std::tuple<bool, bool>> {};
 
 TEST_P(ReturnTest, TheWritesOfTheMemberSurviveOrAreInTheLedgerAndNothingElseReturns) {
@@ -345,7 +347,7 @@ TEST_F(AbsentMemberTest, AnIncrementOfAFieldMeetsItsCollectedTombstone) {
   EXPECT_EQ(Rejoin(), (Values{{"hash.other", "1"}, {"later", "1"}}));
 }
 
-// The new keys sort before the old ones, which take all of B's room.
+// The new keys sort before the old ones, which fill B's disk.
 TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
   for (int i = 0; i < 20; ++i) Put(kA, absl::StrCat("old", i), "1");
   Put(kA, "other", "1");
@@ -374,7 +376,8 @@ TEST_F(AbsentMemberTest, AMemberThatGetsRoomWhileItPrunesDoesNotCoverTheSkippedV
   Settle();
   Cut();
   Delete(kA, "old");
-  for (int i = 0; i < 60; ++i) Put(kA, absl::StrCat("new", i), std::string(100'000, 'x'));  // Over a window.
+  // More than the send window.
+  for (int i = 0; i < 60; ++i) Put(kA, absl::StrCat("new", i), std::string(100'000, 'x'));
   SetDiskShort(kA);
   Pass(kGiveUpMs);
   SetDiskFull(kB);
@@ -392,7 +395,8 @@ class RetainedTombstoneTest : public AbsentMemberTest {
   RetainedTombstoneTest() : AbsentMemberTest(/*tombstone_retention_ms=*/kHourMs) {}
 };
 
-// The removed field makes a full Sync necessary, which must not drop the elements unnoticed.
+// The removed field makes a full Sync necessary. That full Sync must not drop the hash's elements without
+// ledger entries.
 TEST_F(RetainedTombstoneTest, AnExtensionRevivesAStringAndBringsAHashIntoTheLedger) {
   Put(kA, "session", "alice", /*ttl_ms=*/8000);
   for (const char* key : {"cart", "other"}) PutField(kA, key, "tea", "1");

@@ -282,7 +282,7 @@ class ScanCounter : public testing::CountingReader {
   const std::unique_ptr<StoreReader> snapshot_;
 };
 
-// The second number of keys exceeds the scratch space.
+// With the second number of keys, the search does not fit into the scratch space on disk.
 TEST(CatchUpBeyondTheLog, ScansTheRecordsOnceIfTheyFitOnDisk) {
   for (const size_t keys : {MemoryStorage::kScratchBlocksMax, 5 * MemoryStorage::kScratchBlocksMax}) {
     testing::TableStore store(/*log_bytes_max=*/0);

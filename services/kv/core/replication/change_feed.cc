@@ -40,15 +40,16 @@ absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) con
   if (is_filling_) {
     return MakeRetryableError(
         absl::StatusCode::kUnavailable, reasons::kFilling,
-        "this node is still receiving a full Sync: retry later, or watch at another node", 1000);
+        "this node is still receiving a full Sync: retry later, or watch on another node", 1000);
   }
   for (const auto& [origin, counter] : gc_watermark) {
     if (counter <= reached_.At(origin) || counter <= collected_before_.At(origin)) continue;
     return MakeError(
         absl::StatusCode::kOutOfRange, reasons::kWatchTooOld,
-        absl::StrCat("the watch has missed deletions whose tombstones have been collected: it has reached ",
-                     ToString(origin), " up to ", reached_.At(origin), ", and tombstones up to ", counter,
-                     " are collected; scan, and watch from the session of the scan's first page"));
+        absl::StrCat(
+            "the watch has missed deletions whose tombstones have been garbage collected: it has reached ",
+            ToString(origin), " up to ", reached_.At(origin), ", and tombstones up to ", counter,
+            " are collected; scan, and watch from the session of the scan's first page"));
   }
   return absl::OkStatus();
 }
@@ -84,8 +85,9 @@ absl::StatusOr<std::vector<KeyedVersion>> ChangeFeed::Next() {
     scan_ = nullptr;
     return chunk.status();
   }
-  // Rises to counters of existing writes only. If an origin is gone, no node's version vector may ever
-  // contain a counter in between.
+  // Raise `reached` only to counters of real writes, and not to chunk->progress. A counter that belongs to no
+  // write may be known only to its origin. If that origin is gone for good, no node would ever cover
+  // `reached`, and the watch could not resume.
   reached_.RaiseAll(chunk->last ? scan_->to() : chunk->visited);
   if (chunk->last) scan_ = nullptr;
   return std::move(chunk->entries);

@@ -30,7 +30,7 @@ KeyedVersion Write(const std::string& key, uint64_t counter, const Origin& origi
   return write;
 }
 
-// A replicator from the perspective of a change feed. Its store may contain writes that its version vector
+// A fake replicator with only what a change feed needs. Its store may contain writes that its version vector
 // does not cover yet.
 class WatchedReplicator {
  public:
@@ -185,8 +185,8 @@ TEST(ChangeFeed, SuspendedRoundSurvivesTheTrimmingOfTheLog) {
   }
 }
 
-// Only one node may know a counter at which nothing was written. Another node might never reach a session
-// with such a counter.
+// A counter at which nothing was written may be known to only one node. Another node might never catch up
+// with a session that contains such a counter.
 TEST(ChangeFeed, SessionContainsOnlyCountersOfWrites) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("a", 2, kA));
@@ -231,7 +231,7 @@ TEST(ChangeFeed, NewWatchFailsOnlyForTombstonesCollectedLater) {
   EXPECT_EQ(ErrorReason(feed.CheckGcWatermark(replicator.gc_watermark)), "WATCH_TOO_OLD");
 }
 
-// The node may hold keys that are deleted elsewhere, and drop them later without an event.
+// The node may still hold keys that were deleted elsewhere, and would later drop them without a watch event.
 TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsFilling) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("a", 2, kA));

@@ -177,7 +177,7 @@ TEST_F(ForeignStoreTest, NewDiskKeepsTheWritesThatItHasTakenAlone) {
   EXPECT_EQ(production_.KeysOf(0), 1u);
 }
 
-// A has begun alone, and knows B only from its record.
+// A has started without peers, and knows B only from B's membership record.
 TEST(ClusterIdTest, ForeignNodeAtTheAddressOfAnAddedMemberStopsNothing) {
   std::vector<NodeSpec> specs = PairAt("p");
   specs[0].peers.clear();
@@ -193,7 +193,8 @@ TEST(ClusterIdTest, ForeignNodeAtTheAddressOfAnAddedMemberStopsNothing) {
   EXPECT_TRUE(site.Put(0, "served"));
 }
 
-// At B's address runs the B of two nodes that still wait for their third one.
+// B's address leads to the node B of another cluster, whose id is provisional because it still waits for its
+// third member.
 TEST(ClusterIdTest, ForeignNodeWithAProvisionalIdMakesNoDuplicate) {
   Site site(PairAt("p"), /*seed=*/1);
   site.Start({0, 1});

@@ -8,13 +8,15 @@
 namespace lamppost::kv {
 namespace {
 
-// Beyond these, the driver waits for the disk, so its own queue fills up and rejects further writes.
+// Backpressure: beyond either limit, the host waits for the disk, so its input queue fills up and it rejects
+// further writes.
 constexpr size_t kHeldOutputsMax = 8192;
 constexpr uint64_t kDirtyBytesMax = uint64_t{8} << 20;
 
 }  // namespace
 
-// These Syncs would leave right after the commit anyway. With a trace, they wait until it has named them.
+// Takes only Syncs that would be sent right after the commit anyway. Takes none while the node is traced,
+// because the host must record a Sync's trace events before it sends the Sync.
 std::vector<OutgoingMessage> CommitPipeline::TakeEarlySyncs(Output* output) {
   std::vector<OutgoingMessage> early;
   const bool waits_for_fsync = output->urgency == Urgency::kMustBeStable || urgent_ > fsynced_;
@@ -79,7 +81,8 @@ void CommitPipeline::Hold(Output* output) {
   std::erase_if(output->replies, [](const Reply& reply) { return !reply.is_undoable; });
 }
 
-// A reservation is fsynced at once, so that it is usually durable before an output needs it.
+// A reservation of counters is fsynced immediately, so that it is usually durable before any output has to
+// wait for it.
 std::optional<uint64_t> CommitPipeline::BeginFsync(uint64_t now_ms) {
   const uint64_t wanted = std::max(awaited_, clock_limits_.empty() ? 0 : clock_limits_.back().commit);
   const bool is_due = wanted > LatestFsyncBegun() || NextTimeoutMs(now_ms) == 0;

@@ -1,24 +1,28 @@
-// Commits the groups of a replicator without waiting for the disk, and holds their output until it may leave.
+// Commits the groups of a replicator without waiting for the disk, and holds back their output (messages,
+// answers and replies) until the data that the output depends on is durable enough.
 //
-// A commit only writes to the page cache. Another thread runs the fsync during the next groups. The
-// durability decides only which fsync an output waits for:
+// A commit only writes to the page cache. Another thread runs the fsync while the next groups are processed.
+// The durability mode only decides which fsync an output has to wait for. The last column refers to the
+// stored reservation of Lamport counters, which keeps a node from reusing a counter after a crash.
 //
-// | output                                | waits for its commit | waits for its counters' reservation |
-// | a Sync to an in-sync replica          | no                   | no                                  |
-// | an answer to the node's primary       | with kSync           | no                                  |
-// | the reply to an undoable write        | see UnconfirmedKeys  | no, because it shows no counter     |
-// | all other Syncs, answers and replies  | with kSync           | yes                                 |
+// | output                                | waits for fsync of its commit | waits for fsync of reservation |
+// | a Sync to an in-sync replica          | no                            | no                             |
+// | an answer to the node's primary       | with Durability::kSync        | no                             |
+// | the reply to an undoable write        | see UnconfirmedKeys           | no, as it shows no counter     |
+// | all other Syncs, answers and replies  | with Durability::kSync        | yes                            |
 //
-// With the first row, a primary and its replica fsync at the same time (D. Ongaro, "Consensus: Bridging
-// Theory and Practice", 2014, section 10.2.1). After a power failure, a replica can therefore have writes and
-// counters that their origin has lost. The origin then starts a new incarnation, and so repeats no timestamp.
+// The first row lets a primary and its replica fsync in parallel (D. Ongaro, "Consensus: Bridging Theory and
+// Practice", 2014, section 10.2.1). After a power failure, the replica can therefore have writes and counters
+// that the primary has lost. The former primary then starts a new incarnation, so it never reuses a
+// timestamp.
 //
-// The Syncs of a large batch even leave before its commit, so that both nodes store it at the same time. A
-// crash of the process then has the same effect. So the store counts as one that may have lost power, until
-// the commit has ended.
+// The Syncs of a large batch are even sent before the batch is committed, so that both nodes store it in
+// parallel. A mere crash of the process can then lose sent writes, like a power failure. So the store is
+// marked until the commit has finished, and a restart treats a marked store as after a power failure.
 //
-// Nothing leaves before an earlier commit with Urgency::kMustBeStable is fsynced, and nothing waits for one
-// with Urgency::kCleanUp. The Syncs for a peer, the answers and the replies each keep their order.
+// No output is sent before all earlier commits with Urgency::kMustBeStable are fsynced, and no output waits
+// for a commit with Urgency::kCleanUp. The Syncs for each peer, the answers, and the replies are each sent in
+// their original order.
 //
 // Pure; not thread-safe. Only EndFsync and the const functions may run within a group. Times are those of
 // Replicator::Begin.
@@ -40,9 +44,11 @@ namespace lamppost::kv {
 
 class CommitPipeline {
  public:
-  // With a second fsync, a write need not wait for the end of one that has begun without it.
+  // The number of concurrent fsyncs. With two, a new write need not wait for the end of an fsync that began
+  // before it.
   static constexpr size_t kFsyncsMax = 2;
-  // A disk that completes no fsync for this time has stalled. A large fsync gets the time of 4 MB/s, too.
+  // A disk counts as stalled if it completes no fsync for this long. PatienceMs adds the time that a large
+  // fsync takes at 4 MB/s.
   static constexpr uint64_t kStallMs = 2000;
   static constexpr uint64_t PatienceMs(uint64_t bytes) { return kStallMs + bytes / 4000; }
 
@@ -55,44 +61,48 @@ class CommitPipeline {
   // storage: the one that the replicator was opened on. Both must outlive this object.
   CommitPipeline(Replicator* replicator, Storage* storage) : replicator_(replicator), storage_(storage) {}
 
-  // Takes the Syncs that may leave before the commit. REQUIRES: Commit follows.
+  // Removes and returns the Syncs that may be sent before the commit. REQUIRES: Commit is called next.
   std::vector<OutgoingMessage> TakeEarlySyncs(Output* output);
-  // Commits the batch. Takes the messages, the answers, and the replies except those to undoable writes.
-  // Errors as for Replicator::Commit. REQUIRES: !IsBlocked().
-  // The pipeline does not change before on_written, so another thread may use it as within a group until
-  // then.
+  // Commits the output's batch, and moves its messages, answers and replies into the pipeline. Replies to
+  // undoable writes stay in `output`. Returns the errors of Replicator::Commit. The pipeline's state does not
+  // change before `on_written` is called, so until then another thread may call the functions that are
+  // allowed within a group. REQUIRES: !IsBlocked().
   absl::Status Commit(Output* output, const std::function<void()>& on_written = nullptr);
-  // If an fsync is due, returns the number of the latest commit. The caller then runs Storage::Fsync.
+  // If an fsync is due, returns the number of the latest commit. The caller must then run Storage::Fsync, and
+  // pass that number to EndFsync.
   std::optional<uint64_t> BeginFsync(uint64_t now_ms);
   // Reports the success of an fsync. It takes effect once the earlier fsyncs have succeeded, too.
   void EndFsync(uint64_t commit, uint64_t now_ms);
-  // Returns the output that may leave now. Drops the Syncs of connections that have ended meanwhile.
+  // Returns the output that may be sent now. Syncs for a connection that has since closed are dropped.
   Sendable TakeSendable();
 
-  // Batches that are not empty are numbered from 1 on. The latest one on stable storage:
+  // The number of the latest commit on stable storage. Commits with a non-empty batch are numbered from 1.
   uint64_t fsynced() const { return fsynced_; }
-  // The one that must be fsynced before gRPC clients may see the present data:
+  // The number of the commit that must be fsynced before gRPC clients may see the current data.
   uint64_t awaited() const { return awaited_; }
-  // The one that must be fsynced before Redis clients may see the writes of the next batch:
+  // The number of the commit that must be fsynced before Redis clients may see the writes of the next batch.
+  // 0: none.
   uint64_t awaited_by_next_writes() const { return IsSync() ? committed_ + 1 : 0; }
 
-  // Whether the next group has to wait for an fsync: after an urgent commit, or because much output is held.
+  // Whether the next group has to wait for an fsync, either because of a commit with Urgency::kMustBeStable,
+  // or because too much output or unsynced data has accumulated.
   bool IsBlocked() const;
-  // Whether the fsync of a further write could not begin yet, although its reply would wait for it.
+  // Whether the reply to a new write would need an fsync that cannot start yet, because kFsyncsMax fsyncs are
+  // running.
   bool IsSaturated() const { return IsSync() && fsyncs_.size() == kFsyncsMax; }
-  // While this is true, the node counts as hanging.
+  // Whether the oldest running fsync has exceeded PatienceMs. The node then counts as hanging.
   bool HasStalled(uint64_t now_ms) const;
-  // The time until an fsync is due that no output waits for.
+  // The time until the next periodic fsync, which covers the commits that no output waits for.
   uint64_t NextTimeoutMs(uint64_t now_ms) const;
 
  private:
   template <typename Item>
   struct Held {
-    uint64_t commit;  // That must be fsynced first.
+    uint64_t commit;  // The commit that must be fsynced before the item is sent.
     Item item;
   };
   struct PeerQueue {
-    uint64_t connection = 0;  // As OutgoingLink::connections.
+    uint64_t connection = 0;  // OutgoingLink::connections when the messages were queued.
     std::deque<Held<OutgoingMessage>> messages;
   };
   struct Fsync {
@@ -111,17 +121,17 @@ class CommitPipeline {
 
   Replicator* const replicator_;
   Storage* const storage_;
-  // Numbers of commits. Each is at most the next one.
-  uint64_t urgent_ = 0;              // The latest one with Urgency::kMustBeStable.
-  uint64_t awaited_by_primary_ = 0;  // The second row of the table.
-  uint64_t awaited_ = 0;             // The last row.
+  // Commit numbers, in ascending order: urgent_ <= awaited_by_primary_ <= awaited_ <= committed_.
+  uint64_t urgent_ = 0;              // The latest commit with Urgency::kMustBeStable.
+  uint64_t awaited_by_primary_ = 0;  // What an answer to the node's primary waits for.
+  uint64_t awaited_ = 0;             // What the output in the last row of the table waits for.
   uint64_t committed_ = 0;
 
   uint64_t fsynced_ = 0;
-  uint64_t committed_bytes_ = 0;  // These two since the start.
+  uint64_t committed_bytes_ = 0;  // This and the next field are totals since the start.
   uint64_t fsynced_bytes_ = 0;
   std::deque<Fsync> fsyncs_;  // In progress, the oldest first.
-  uint64_t progress_ms_ = 0;  // Since when the first of them is the first.
+  uint64_t progress_ms_ = 0;  // When the first entry of fsyncs_ became the oldest running fsync.
   uint64_t fsync_due_ms_ = 0;
 
   std::deque<Held<uint64_t>> clock_limits_;  // The reservations that are not fsynced yet.

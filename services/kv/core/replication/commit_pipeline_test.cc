@@ -14,8 +14,8 @@
 namespace lamppost::kv {
 namespace {
 
-// Node A has an in-sync replica, another peer, and a primary. No real node has all three, but so each group
-// can have an output for each row of the pipeline's table.
+// Node A has an in-sync replica, another peer, and a primary. No real node has all three, but this way each
+// group can produce an output for each row of the table in commit_pipeline.h.
 class PipelineTest : public ::testing::Test {
  protected:
   static constexpr PeerIndex kInSyncPeer = 0;
@@ -93,7 +93,7 @@ class PipelineTest : public ::testing::Test {
   void EndFsync(uint64_t commit) { pipeline_->EndFsync(commit, now_ms_); }
   void Fsync() { EndFsync(BeginFsync()); }
 
-  // Names the output that may leave now, as in kAll.
+  // Returns the names of the outputs that may be sent now, in the format of kAll.
   std::string Sendable() {
     const CommitPipeline::Sendable sendable = pipeline_->TakeSendable();
     std::vector<std::string> names;
@@ -165,7 +165,7 @@ TEST_F(PipelineTest, LeavesTheReplyToAnUndoableWriteToItsCaller) {
   EXPECT_TRUE(Write().replies.empty());
 }
 
-// Otherwise its client would wait for two fsyncs in a row.
+// Otherwise the write's client would wait for two fsyncs in a row.
 TEST_F(PipelineTest, PushesAWriteWithARequestIdToAnInSyncReplicaBeforeItsFsync) {
   Start(Durability::kSync);
   Write({1, {{"n", action::Increment{1}}}, "request"});
@@ -245,7 +245,7 @@ TEST_F(PipelineTest, NothingWaitsForTheCleanUpOfTheUndoLog) {
   EXPECT_NE(pipeline_->BeginFsync(now_ms_ + replicator_->view().options().fsync_interval_ms), std::nullopt);
 }
 
-// The node has dropped its replica, so only its own store says that the write is acknowledged.
+// The primary has dropped its replica, so only its own store records that the write was acknowledged.
 TEST_F(PipelineTest, TheEndOfTheUndoLogIsUrgent) {
   Start(Durability::kSync);
   replicator_->pair()->LogUndoableWrites(true);

@@ -49,7 +49,9 @@ void DataSet::WriteTo(WriteBatch* batch, bool may_delay_clean_up) {
   if (undo_log_.forgotten_counter() > state_.final_undoable_counter) {
     state_.final_undoable_counter = undo_log_.forgotten_counter();
     group_->changes_state = true;
-    // Replies now leave without the peer's confirmation. OwedWrites must still know that after a crash.
+    // The primary has dropped its replica, so these writes are now acknowledged without the replica's
+    // confirmation. The commit is fsynced, so that OwedWrites still treats the writes as acknowledged after a
+    // crash.
     if (!may_delay_clean_up) group_->output.urgency = Urgency::kMustBeStable;
   }
   if (has_only_undo_log && !batch->empty() && group_->output.urgency == Urgency::kAsConfigured)
@@ -113,9 +115,11 @@ void DataSet::RaiseClientWrites(const VersionVector& writes) {
   }
 }
 
-// Suppose that a primary fails under load, and that its peer serves alone and then loses its disk. The former
-// primary has writes that the lost store does not know. But no client has got a reply to them, so they must
-// not prevent a rescue. The latest final write stands for the earlier writes of clients.
+// Suppose that a primary fails under load, that its peer takes over, and that the peer's store then becomes
+// unusable. The former primary has writes that the peer's store never received. While
+// DataState::client_writes includes these writes, the former primary refuses a rescue of that store
+// (rescuer.h). But no client got a reply to those writes, so they must not prevent the rescue. Each affected
+// entry is lowered to the latest confirmed write, which covers all earlier client writes.
 void DataSet::DiscountUnconfirmed() {
   if (!HasUnconfirmed()) return;
   const uint64_t final_counter = std::max(state_.final_undoable_counter, undo_log_.forgotten_counter());
@@ -192,8 +196,8 @@ void DataSet::SetFilling(bool filling) {
   if (state_.filling == filling) return;
   state_.filling = filling;
   group_->changes_state = true;
-  group_->Note(filling ? "lacks the data of its peers: rejects reads until it has a copy"
-                       : "has a copy of the data of its peers");
+  group_->Note(filling ? "initial sync started; rejecting reads until it is complete"
+                       : "initial sync complete");
 }
 
 void DataSet::AbandonCopy() {

@@ -1,8 +1,8 @@
 // The data that this node holds: the versions of all keys, the version vector that describes them, the GC
 // watermark, the undo log, and the recent request ids.
 //
-// Changes are staged until the end of the group: WriteTo puts them into its batch, and Committed discards
-// them once the batch is in the store.
+// Changes are staged until the end of the group: WriteTo puts them into the group's batch, and Committed
+// discards the staged copies once the batch is in the store.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_DATA_SET_H_
@@ -34,46 +34,50 @@ class DataSet {
   void SetState(const DataState& state);
   absl::Status Load();
 
-  // Only Writer, Merger and GarbageCollector change versions. They report their changes below.
+  // Only Writer, Merger and GarbageCollector change versions. They report each change through the Note
+  // functions below.
   Table* table() { return &table_; }
   RequestTable* requests() { return &requests_; }
   UndoLog* undo_log() { return &undo_log_; }
 
-  // The version vector covers a write of this node at once.
+  // Records a write of this node. The version vector covers it immediately.
   void NoteWritten(const Timestamp& write);
-  // It covers a write from a peer only after RaiseVersionVector.
+  // Records a write received from a peer. The version vector covers it only after RaiseVersionVector.
   void NoteReceived(const Timestamp& write);
-  // The same for a repair, which does not count for LastWrites.
+  // Like NoteReceived, for a version from a repair. Such a version does not count for LastWrites.
   void NoteRepaired(const Timestamp& write);
-  // Follows NoteWritten for an undoable write. is_logged: the undo log has it.
+  // Call it after NoteWritten if the write is undoable. `is_logged`: the write is in the undo log.
   void NoteUndoableWrite(const Timestamp& write, bool is_logged);
-  // Both raise DataState::client_writes.
+  // These two functions raise DataState::client_writes.
   void NoteClientWrite(const Timestamp& write);
   void RaiseClientWrites(const VersionVector& writes);
-  // Call it while no client can get a reply to a logged write. These writes then no longer count for
-  // DataState::client_writes, even if they become final later.
+  // Removes the writes in the undo log from DataState::client_writes. The writes stay excluded even if they
+  // are confirmed later. Call this function only while no client can get a reply to these writes.
   void DiscountUnconfirmed();
   void CountPartiallySynced() { ++partially_synced_count_; }
-  // Both raise the GC watermarks. REQUIRES: `all` covers `of_keys`.
+  // These two functions raise the GC watermarks. `all` is for all tombstones, and `of_keys` leaves out those
+  // of elements. REQUIRES: `all` covers `of_keys`.
   void NoteCollected(absl::string_view key, const Timestamp& tombstone);
   void RaiseGcWatermarks(const VersionVector& all, const VersionVector& of_keys);
-  // Lowers both to the version vector; see CappedGcWatermark.
+  // Lowers each entry of both GC watermarks that exceeds the version vector; see CappedGcWatermark.
   void CapGcWatermarks();
-  // Call it after the last message that leads to `to`.
+  // Makes the version vector cover `to`. Call it after merging the last message of a Sync with that target.
   void RaiseVersionVector(const VersionVector& to);
-  // Raises the node's own entry above the latest known write, so that a node without writes does not delay
-  // stability. This happens at most once after each write, so an idle cluster does not write to its disks.
+  // Raises this node's own entry of the version vector above the latest known write, so that a node without
+  // writes does not hold back the stable counter. The entry is raised at most once after each write, so an
+  // idle cluster does not write to its disks.
   void AdvanceIdleVersionVector();
-  // Raises that entry by an event without versions, and returns its timestamp.
+  // Raises this node's own entry of the version vector with an event that writes no version, and returns the
+  // event's timestamp.
   Timestamp AddEmptyEvent();
   // Makes a new incarnation of this or another node known.
   void AddIncarnation(const Origin& incarnation);
   void SetFilling(bool filling);
-  // Ends the filling, and treats the present data as complete.
+  // Ends an unfinished initial sync or full Sync, and treats the current data as complete.
   void AbandonCopy();
 
-  // may_delay_clean_up: confirmed writes may stay in the stored undo log for a moment, to join the next
-  // batch.
+  // Adds the staged changes to the batch. If `may_delay_clean_up` is set, the removal of confirmed writes
+  // from the stored undo log may wait a moment, so that the removal can share a later batch.
   void WriteTo(WriteBatch* batch, bool may_delay_clean_up = false);
   void Committed() { table_.Committed(); }
   // Everything that this version vector covers is on stable storage.
@@ -83,38 +87,47 @@ class DataSet {
   const DataState& state() const { return state_; }
   const VersionVector& version_vector() const { return state_.version_vector; }
   const VersionVector& gc_watermark() const { return state_.gc_watermark; }
-  // Whether a logged write is neither confirmed nor undone. Its value does not expire until then.
+  // Whether the undo log has a write that is neither confirmed nor rolled back. The value of such a write is
+  // not removed when it expires.
   bool HasUnconfirmed() const { return !undo_log_.empty(); }
-  uint64_t FirstUnconfirmed() const { return undo_log_.FirstCounter(); }  // Or UINT64_MAX.
+  uint64_t FirstUnconfirmed() const { return undo_log_.FirstCounter(); }  // Its counter, or UINT64_MAX.
   bool IsUndoing() const { return undo_log_.IsUndoing(); }
-  // The part of the version vector that is on stable storage, now or when the output of this group leaves.
+  // The part of the version vector that is on stable storage: durable() now, and DurableAfterCommit() at the
+  // time when this group's output is sent.
   const VersionVector& durable() const { return durable_; }
   const VersionVector& DurableAfterCommit() const;
-  // The writes that are as durable as the node's mode requires, so that it may confirm them to others.
+  // The writes that are as durable as the durability mode requires, so that this node may confirm them to its
+  // peers.
   const VersionVector& confirmable() const {
     return options_.durability == Durability::kSync ? durable_ : state_.version_vector;
   }
-  // The version vector with each entry lowered to the last write of its origin that this node has stored or
-  // collected. It covers the same writes, without counters that only this node knows because nothing was
-  // written there. A session with such counters could wait for ever once this node is gone.
+  // Returns the version vector with each entry lowered to the last real write of its origin that this node
+  // has stored or collected. The result covers the same writes, but has none of the counters that belong to
+  // no write (see AdvanceIdleVersionVector). Such a counter may not have reached any other node. If a session
+  // contained it and this node were lost, reads with that session could wait forever.
   VersionVector LastWrites() const;
-  // A node in the middle of a full Sync may still hold the deleted keys between its version vector and its GC
-  // watermark. The capped watermark excludes them.
+  // In the middle of a full Sync, the GC watermark is ahead of the version vector, and the node may still
+  // hold keys that were deleted between the two. CappedGcWatermark returns the watermark lowered to the
+  // version vector, which leaves those deletions out.
   bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
   VersionVector CappedGcWatermark() const;
-  // Partially synced versions: a number that rises with each one, whether there are any now, the latest one
-  // of each origin, and the same for one node.
+  // A version is *partially synced* if it came from a Sync that has not finished, so that the version vector
+  // does not cover it. The four functions return, in order: a count that rises with each such version;
+  // whether any exist now; the highest counter of each origin; and the same for the origins of one node.
   uint64_t partially_synced_count() const { return partially_synced_count_; }
   bool HasPartiallySynced() const { return !state_.received.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySynced() const;
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
-  // False while the node has versions of this origin from an unfinished catch-up.
+  // Whether the node is sure to have every event (atomic batch) of this origin either completely or not at
+  // all. False while it has versions of the origin from an unfinished catch-up.
   bool HasWholeEvents(const Origin& origin) const {
     return state_.received.At(origin) <= version_vector().At(origin);
   }
-  // Whether a catch-up has brought the writes of any other node.
+  // Whether the version vector covers any counter of another node. False for a node that has not finished its
+  // initial sync.
   bool HasCountersOfOthers() const;
-  // Whether no other node has ever sent data, so that the store has no key that the cluster may have deleted.
+  // Whether no other node has ever sent data to this store. The store then cannot hold a key that the cluster
+  // has since deleted.
   bool HasOnlyOwnWrites() const;
 
  private:

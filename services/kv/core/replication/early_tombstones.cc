@@ -8,7 +8,8 @@
 
 namespace lamppost::kv {
 
-// A peer that refuses even tombstones gets them again only after the next attempt of a catch-up.
+// If the peer refuses even a chunk of tombstones, the next chunk is due only after the peer has refused
+// another catch-up.
 bool EarlyTombstones::RecordAnswer(const SyncAnswer& answer, uint64_t now_ms) {
   const bool answers_chunk = answer.sequence == sequence_;
   if (answer.refusal == Refusal::kStorage) {

@@ -1,4 +1,5 @@
-// The limit of a node's live data, and which keys may go to keep it. Plain values.
+// The limit on a node's live data (the keys and elements that clients can see), and the policy that selects
+// the keys to evict. Plain values.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_EVICTION_OPTIONS_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_EVICTION_OPTIONS_H_
 
@@ -10,12 +11,12 @@ namespace lamppost::kv {
 
 enum class EvictionPolicy : uint8_t {
   kNoEviction,
-  kVolatileLru,  // Of the keys with an expiry, those that were used least recently.
-  kAllKeysLru,   // Of all keys, the same.
+  kVolatileLru,  // The least recently used keys among those with an expiry.
+  kAllKeysLru,   // The least recently used keys among all keys.
   kVolatileTtl,  // The keys that expire first.
 };
 
-// As in Redis, in the order of the enum.
+// The names that Redis uses, in the order of the enum.
 inline constexpr std::array<const char*, 4> kEvictionPolicyNames = {"noeviction", "volatile-lru",
                                                                     "allkeys-lru", "volatile-ttl"};
 inline const char* NameOf(EvictionPolicy policy) {
@@ -26,7 +27,7 @@ struct EvictionOptions {
   EvictionPolicy policy = EvictionPolicy::kNoEviction;
   uint64_t live_bytes_max = 0;     // The limit of the live data. 0: none.
   size_t recent_reads_max = 4096;  // The slots of RecentReads.
-  size_t visits_max = 8192;        // The small records that one group reads to find candidates.
+  size_t visits_max = 8192;        // How many small records one group may read to find candidates.
 
   // As in Redis, a policy without a limit evicts nothing.
   bool MayEvict() const { return policy != EvictionPolicy::kNoEviction && live_bytes_max != 0; }

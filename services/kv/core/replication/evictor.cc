@@ -19,21 +19,23 @@ namespace {
 
 constexpr size_t kSampledRanksMax = 1024;
 constexpr size_t kKeysForACandidate = 5;
-constexpr size_t kExpiredReadsMax = 2500;  // Of one call of CountExpiries.
+constexpr size_t kExpiredReadsMax = 2500;  // How many expired values one call of CountExpiries reads.
 constexpr uint64_t kTombstonesForAKeyMax = 10;
-// The first lap may only sample, and the second one may meet only keys that have just been used. After the
-// third one, the ranks no longer count.
+// After this many laps without an eviction, the evictor ignores the ranks and takes any key. Three laps are
+// needed, because the first lap may only sample, and the second may find only keys that have just been used.
 constexpr int kChoosyLapsMax = 3;
-// The values that one group evicts. It keeps several copies of them in memory.
+// The total size of the values that one group evicts. The size is limited because the group keeps several
+// copies of each value in memory.
 constexpr uint64_t kEvictedBytesMax = uint64_t{4} << 20;
-// The data may exceed its limit by this part while the walk passes keys that stay.
+// While the walk is still looking for candidates, the data may grow by the limit divided by this number
+// before client writes have to wait.
 constexpr uint64_t kToleratedPartOfLimit = 16;
 
 bool UsesReads(const EvictionOptions& options) {
   return options.MayEvict() && options.policy != EvictionPolicy::kVolatileTtl;
 }
 
-// The records of the Redis port, such as its scripts, belong to no database.
+// The Redis port's own records, such as cached scripts, belong to no database, and are never evicted.
 bool IsInDatabase(absl::string_view key) {
   return IsClientKey(key) && DatabaseOf(key);
 }
@@ -60,8 +62,9 @@ KeyCounts::Count Evictor::CountOfAllDatabases() const {
   return sum;
 }
 
-// The other policies walk through the index of expiries, which has no tombstones, and skip its expired part.
-// Expired values are in the way only while the walk has work.
+// Only allkeys-lru is affected. The other policies walk through the index of expiries, which has no
+// tombstones, and they jump over the expired entries. Expired values count as crowding only while there is
+// more to evict.
 bool Evictor::IsCrowded() const {
   if (!options_.MayEvict() || IsVolatile()) return false;
   const uint64_t stored_keys = table_->keys();
@@ -85,11 +88,12 @@ absl::Status Evictor::CheckRoom() {
       absl::StatusCode::kResourceExhausted, reasons::kMaxmemoryReached,
       absl::StrCat("command not allowed when used memory > 'maxmemory'. The data exceeds ",
                    options_.live_bytes_max, " bytes, and the policy ", NameOf(options_.policy),
-                   " lets no key go; delete keys, or raise --redis-maxmemory"),
+                   " allows no key to be evicted; delete keys, or raise --redis-maxmemory"),
       1000);
 }
 
-// The node that serves makes room for the writes of this one, if there is any key to evict.
+// This node does not evict, but the node that serves will do so. So this node counts as full only if there is
+// no key that the policy could evict.
 void Evictor::StandBy() {
   has_work_ = is_behind_ = false;
   lowest_excess_bytes_ = UINT64_MAX;
@@ -97,7 +101,8 @@ void Evictor::StandBy() {
   can_make_room_ = ExcessBytes() == 0 || (IsVolatile() ? count.expiring : count.keys) > 0;
 }
 
-// Suppose that the node starts with a much lower limit. Writes then go on, as long as the excess shrinks.
+// Writes wait only if the excess grows above its lowest value so far. So if the node restarts with a much
+// lower limit, writes continue as long as the excess shrinks.
 void Evictor::Evict(Write write) {
   if (ExcessBytes() > 0 && table_->IsCountingExpiries()) {
     has_work_ = is_behind_ = false;
@@ -128,12 +133,14 @@ bool Evictor::TakesAnyKey() const {
   return fruitless_laps_ >= kChoosyLapsMax;
 }
 
-// The walk still goes on in each group, because a client may give a key an expiry.
+// Whether no evictable key was found. The walk still continues in each group, because a client may make a key
+// evictable by giving it an expiry.
 bool Evictor::HasGivenUp() const {
   return fruitless_laps_ > kChoosyLapsMax && candidates_.empty();
 }
 
-// A lap that takes any key has no sample, so the evictor starts over.
+// Called after an eviction, or when the data is within the limit. A lap that takes any key collects no
+// sample, so the walk then starts over.
 void Evictor::NoteProgress() {
   if (TakesAnyKey()) {
     lap_ = {};
@@ -142,7 +149,8 @@ void Evictor::NoteProgress() {
   fruitless_laps_ = 0;
 }
 
-// The store has the time of a key's latest write.
+// For the LRU policies, a key's rank is the later of its latest write, from the store, and its latest read,
+// from recent_reads_.
 std::optional<uint64_t> Evictor::RankOf(absl::string_view key, const RecordView& record) const {
   if (!record.IsVisible(group_->unix_ms) || !IsInDatabase(key) ||
       (IsVolatile() && record.expires_unix_ms == 0))
@@ -151,7 +159,9 @@ std::optional<uint64_t> Evictor::RankOf(absl::string_view key, const RecordView&
   return std::max(ArrivalUnixMsOf(record), recent_reads_->LatestUnixMs(HashOfKey(key)));
 }
 
-// Stops at the end of the lap, or where it skips the expired values of a writer. Damage ends the lap, too.
+// Continues the lap until `*visits` is used up or the lap ends. In the index of expiries, the walk also stops
+// at an expired entry, and the next call continues after all expired entries of the node that wrote it. A
+// read error ends the lap.
 void Evictor::Walk(size_t* visits) {
   constexpr size_t kBytesForAVisit = 2048;
   constexpr size_t kVisitsForALookup = 4;
@@ -202,8 +212,9 @@ void Evictor::EndLap() {
   fruitless_laps_ = std::min(fruitless_laps_ + 1, kChoosyLapsMax + 1);
 }
 
-// A candidate stays if a client has used it since the walk. It also stays if it has arrived ahead of the
-// writes that it depends on, because the eviction would end those unseen.
+// Turns the best candidates into eviction operations. A candidate is skipped if a client has used the key
+// since the walk found it. A candidate is also skipped if its causal context has writes that have not arrived
+// yet, because the eviction would delete those writes without this node having seen them.
 std::vector<Operation> Evictor::TakeCandidates() {
   std::vector<Operation> evictions;
   uint64_t freed_bytes = 0;

@@ -1,13 +1,15 @@
-// Keeps the live data within its limit: chooses the keys to evict, and tells when writes must wait or fail.
+// Keeps the live data within its limit: chooses the keys to evict, and reports when writes must wait or fail.
 //
-// Only the keys that clients can see count (key_counts.h), and only these keys are evicted. An expired value
-// may have to stay, because an absent member may have extended it.
+// Only keys that clients can see count as live data (key_counts.h), and only these keys are evicted. An
+// expired value does not count, because the node cannot always free its space: the value must stay as long as
+// an absent member may have extended the expiry.
 //
-// Redis evicts the worst of five random keys. A sorted store has no random keys, and neighbours are a poor
-// sample, because all keys with one prefix may be popular. So the evictor walks through the keys in *laps*.
-// Each lap samples their *ranks*, which are the times of their latest use or of their expiry. The next lap
-// evicts the keys whose rank is within the lowest fifth of that sample. The walk advances only while there is
-// too much data, so an eviction reads about five records.
+// Redis evicts the worst of five random keys. A sorted store cannot pick random keys, and adjacent keys are a
+// poor sample, because all keys with one prefix may be popular. So the evictor walks through all keys
+// repeatedly; each pass is a *lap*. A key's *rank* is the time of its latest use, or its expiry time with
+// volatile-ttl. Each lap samples the ranks, and the next lap evicts the keys whose rank is in the lowest
+// fifth of that sample. The walk advances only while the data exceeds the limit, so one eviction reads about
+// five records.
 //
 // Pure; not thread-safe, except for recent_reads().
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_EVICTOR_H_
@@ -41,29 +43,29 @@ class Evictor {
   // All arguments must outlive this object.
   Evictor(const EvictionOptions& options, DataSet* data, Group* group);
 
-  // Where readers report their keys. Null unless the policy needs them.
+  // Where readers report the keys that they have read. Null unless the policy is an LRU policy with a limit.
   RecentReads* recent_reads() const { return recent_reads_.get(); }
 
-  // If there seems to be too much data, takes the values out of the count that have expired until now. Does a
-  // bounded part of the work. While some remain, no key goes and no write fails. Call it before Evict or
-  // StandBy. REQUIRES: the node can store.
+  // If the data seems to exceed the limit, subtracts the values that have expired by now from the live data.
+  // One call does a bounded amount of that work. Until all expired values are subtracted, no key is evicted
+  // and no write fails. Call this function before Evict or StandBy. REQUIRES: LocalNode::CanStore.
   void CountExpiries();
-  // Call one of these two in each group, before the writes of clients. Evict does a bounded part of the work.
-  // Only a node that serves may evict. REQUIRES: EvictionOptions::MayEvict.
+  // Call one of these two functions in each group, before client writes run: Evict on a node that serves
+  // clients, and StandBy otherwise. Evict does a bounded amount of work. REQUIRES: EvictionOptions::MayEvict.
   void Evict(Write write);
   void StandBy();
 
-  // Whether the next group should follow at once.
+  // Whether there is more to evict, so that the next group should start immediately.
   bool HasWork() const { return has_work_; }
-  // Whether the writes of clients should wait, because the data has outgrown the evictions.
+  // Whether client writes should wait, because the data grows faster than the evictor removes keys.
   bool IsBehind() const { return is_behind_; }
-  // Whether the walk passes so many tombstones and expired values that the node should not keep them for an
-  // absent member.
+  // Whether the walk has to skip so many tombstones and expired values that the node should stop keeping them
+  // for an absent member.
   bool IsCrowded() const;
-  // Whether there is too much data, and no key can go.
+  // Whether the data exceeds the limit, and no key can be evicted.
   bool IsFull() const;
-  // RESOURCE_EXHAUSTED (MAXMEMORY_REACHED) if IsFull() holds even without the values that have just expired.
-  // REQUIRES: the node can store.
+  // Fails with RESOURCE_EXHAUSTED (MAXMEMORY_REACHED) if IsFull() still holds after subtracting the values
+  // that have just expired. REQUIRES: LocalNode::CanStore.
   absl::Status CheckRoom();
 
   uint64_t live_bytes() const { return table_->live_bytes(); }
@@ -74,10 +76,11 @@ class Evictor {
 
   // One pass over the keys that the policy may evict.
   struct Lap {
-    std::optional<uint64_t> rank_max;  // Of its candidates. Unset: the lap only samples.
+    // Keys up to this rank become candidates for eviction. Unset: the lap only samples.
+    std::optional<uint64_t> rank_max;
     std::string position = {};
-    std::vector<uint64_t> sample = {};  // Of the ranks above rank_max.
-    uint64_t ranks = 0;                 // How many of those it has seen.
+    std::vector<uint64_t> sample = {};  // A sample of the ranks above rank_max.
+    uint64_t ranks = 0;                 // How many ranks above rank_max the lap has seen.
   };
 
   bool IsVolatile() const { return options_.policy != EvictionPolicy::kAllKeysLru; }
@@ -86,7 +89,7 @@ class Evictor {
   bool TakesAnyKey() const;
   bool HasGivenUp() const;
   void NoteProgress();
-  // Returns nothing if the policy spares the key.
+  // Returns nullopt if the policy does not allow evicting the key.
   std::optional<uint64_t> RankOf(absl::string_view key, const RecordView& record) const;
   void Walk(size_t* visits);
   void Visit(absl::string_view key, absl::string_view record);
@@ -100,13 +103,13 @@ class Evictor {
   const std::unique_ptr<RecentReads> recent_reads_;
 
   Lap lap_;
-  int fruitless_laps_ = 0;             // That have ended since the latest eviction.
+  int fruitless_laps_ = 0;             // The number of laps that have ended since the latest eviction.
   std::vector<Candidate> candidates_;  // The lowest rank is last.
   uint64_t random_ = 0;
-  uint64_t lowest_excess_bytes_ = UINT64_MAX;  // Since the node has begun to serve.
+  uint64_t lowest_excess_bytes_ = UINT64_MAX;  // The minimum of ExcessBytes since the node began to serve.
   uint64_t evicted_keys_ = 0;
 
-  // These three describe the present group.
+  // The next three fields describe the current group.
   bool has_work_ = false;
   bool is_behind_ = false;
   bool can_make_room_ = false;

@@ -68,7 +68,7 @@ class EvictorTest : public testing::ReplicatorTest {
     Settle();
     EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
   }
-  // A then has to keep its expired values, dead elements and tombstones.
+  // Limits A's data and stops B. A then has to keep its expired values, dead elements and tombstones for B.
   void LimitAWithoutB(uint64_t bytes) {
     LimitA(bytes);
     cluster_.Crash(kB, testing::Notice::kAtOnce);
@@ -307,7 +307,7 @@ INSTANTIATE_TEST_SUITE_P(, EachPolicyTest,
                          ::testing::Values(EvictionPolicy::kNoEviction, EvictionPolicy::kVolatileLru,
                                            EvictionPolicy::kAllKeysLru, EvictionPolicy::kVolatileTtl));
 
-// One group cannot count all of them.
+// More keys expire than one group can subtract from the live data.
 TEST_P(EachPolicyTest, ManyKeysThatExpireAtOnceCostNoKeyAndNoWrite) {
   constexpr int kExpired = 50'000;
   LimitAWithoutB(10 * kKeyBytes);

@@ -11,10 +11,12 @@
 namespace lamppost::kv {
 namespace {
 
-// Leaves the store time to compact. Each pruning makes the sender read and send all of its data.
+// The pause between two prunings (see MayPrune). The pause gives the store time to compact. It also limits
+// the load on the sender, which has to read and send all of its data for each pruning.
 constexpr uint64_t kPruningPauseMs = 10'000;
 
-// Whether the message brings no new values, or fewer bytes than the present values of its keys have.
+// Whether merging the message does not increase the data: the message has no new values, or its new values
+// are smaller in total than the values that they replace.
 bool MakesRoom(const SyncMessage& message, Table* table) {
   const auto is_new = [table](const Version& version) {
     return !table->version_vector().Covers(version.timestamp);
@@ -52,7 +54,7 @@ void Exchange::Receive(LinkId link, const SyncMessage& message) {
   if (refusal == Refusal::kNone && !message.reached_at.empty()) members_.DropOwnEntry(message.reached_at);
   if (refusal == Refusal::kNone && receiver_.IsBusyFor(message, group_.now_ms)) refusal = Refusal::kBusy;
   const bool is_greeting = message.IsGreeting();
-  if (refusal == Refusal::kNone && !is_greeting) refusal = Admit(link, message);
+  if (refusal == Refusal::kNone && !is_greeting) refusal = CheckMergeable(link, message);
   node_.Received(message, refusal);
   if (refusal == Refusal::kNone && !is_greeting && message.HasOnlyRequests()) {
     receiver_.KeepRequests(link, message, options_.requests_max);
@@ -64,8 +66,8 @@ void Exchange::Receive(LinkId link, const SyncMessage& message) {
   receiver_.Answer(link, message, refusal, data_.PartiallySyncedOf(sender));
 }
 
-// Whether the message can be merged in its present order.
-Refusal Exchange::Admit(LinkId link, const SyncMessage& message) {
+// Returns why the message cannot be merged now, or kNone. For example, an earlier message may be missing.
+Refusal Exchange::CheckMergeable(LinkId link, const SyncMessage& message) {
   const bool is_for_this_incarnation = message.receiver_incarnation == node_.state().incarnation;
   if (!node_.IsDecided() || !is_for_this_incarnation) return Refusal::kOtherIncarnation;
   if (node_.IsFencedFrom(message.fence)) return Refusal::kOtherFence;
@@ -86,7 +88,8 @@ Refusal Exchange::Merge(LinkId link, const SyncMessage& message) {
                           !node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message))).ok();
   const bool prunes = receiver_.IsPruning(message) || (lacks_room && MayPrune(message));
   if (lacks_room && !prunes) return Refusal::kStorage;
-  // A part of its first copy would make a full node reject even deletions; see IsFilling.
+  // A node with a full disk does not begin its initial sync. Having only a part of the data would put the
+  // node into the state `filling`, in which it rejects even deletions; see Parts::IsFilling.
   if (!node_.CanStoreAll() && !data_.HasCountersOfOthers() && !parts_.IsFilling() &&
       !EntriesOf(message).empty() && (!message.last || message.to.IsCoveredBy(data_.version_vector())))
     return Refusal::kStorage;
@@ -112,8 +115,9 @@ Refusal Exchange::Merge(LinkId link, const SyncMessage& message) {
   return refusal;
 }
 
-// Suppose that this node stored an id without its write, and that the sender then undid the write. A retry
-// would report a write that no node has. So the ids commit with the version vector that covers them.
+// Stores the request ids that came with a Sync, in the same commit as the version vector that covers their
+// writes. Suppose that this node stored an id without its write, and that the sender then rolled the write
+// back. A retry would report success for a write that no node has.
 void Exchange::AdoptRequests(LinkId link, const SyncMessage& message) {
   const auto adopt = [this](const RequestRecord& request) {
     data_.table()->NoteProgress(StepsForARecord(request.tag.id.size()));
@@ -124,9 +128,13 @@ void Exchange::AdoptRequests(LinkId link, const SyncMessage& message) {
   if (message.requests) absl::c_for_each(*message.requests, adopt);
 }
 
-// Suppose that two nodes have given each other up, so that each needs a full Sync. If both were filling,
-// neither would serve, and no client could delete the keys that do not fit. So the lower id sends first. The
-// message alone would not show when that is done, because the peer resumes from its earlier snapshot.
+// Whether this node must send its own full Sync before it accepts the one in this message. Suppose that two
+// nodes have stopped waiting for each other, so that each needs a full Sync. If both received theirs at the
+// same time, neither would serve, and no client could delete the keys that do not fit. So the node with the
+// lower id sends first.
+//
+// The peer's latest answer shows when the peer has received this node's full Sync. The message's `to` does
+// not show that, because a resumed full Sync keeps the `to` of its first snapshot.
 bool Exchange::MustSendFullSyncFirst(const SyncMessage& message) const {
   const std::string& sender = message.clock.origin.node_id;
   if (!message.full || sender < options_.node_id || parts_.IsFilling()) return false;
@@ -137,10 +145,13 @@ bool Exchange::MustSendFullSyncFirst(const SyncMessage& message) const {
   return !data_.CappedGcWatermark().IsCoveredBy(known);
 }
 
-// Suppose that a member returns with a disk full of keys that have long been deleted, and that the new keys
-// sort before them. The full Sync would never reach the ranges that make room. So the node *prunes*: it takes
-// only the deletions of the remaining ranges, and then refuses the end, so that the sender begins again. If
-// the room still does not suffice, later deletions reach the node in the same way.
+// Whether a node with a full disk may *prune*: apply only the deletions of the remaining chunks of a full
+// Sync, and then refuse the last chunk, so that the sender starts again.
+//
+// Suppose that a member returns with a disk full of keys that were deleted long ago, and that the keys which
+// the member is missing sort before those deleted keys. Without pruning, the full Sync would never reach the
+// key ranges that free disk space. If the space still does not suffice, later deletions reach the node in the
+// same way.
 bool Exchange::MayPrune(const SyncMessage& message) const {
   return message.full && data_.HasCountersOfOthers() &&
          !message.gc_watermark.IsCoveredBy(data_.version_vector()) && group_.now_ms >= pruning_due_ms_;
@@ -154,13 +165,17 @@ Refusal Exchange::FinishPruning(LinkId link, const SyncMessage& message) {
   return Refusal::kStorage;
 }
 
-// A full Sync splits atomic batches. If it was resumed, it has also brought parts of later ones.
+// Leaves the state `filling` once no member can send the node anything that it is missing. The node also
+// waits while it may hold only part of an atomic batch that a member can still complete. A full Sync splits
+// batches across chunks, and a resumed full Sync can even deliver parts of batches that the Sync's `to`
+// vector does not cover.
 void Exchange::EndFillingIfComplete() {
   if (!data_.state().filling || node_.IsNonmember() || !members_.HasDataOfAllNodes()) return;
   if (!receiver_.IsReceivingFull() && !members_.CanCompletePartiallySynced()) data_.SetFilling(false);
 }
 
-// The answers report the version vector that the batch makes durable.
+// Fills in this group's answers. The answers report the state after the group's batch, because that batch is
+// committed before the answers are sent.
 void Exchange::CompleteAnswers() {
   const DataState& data = data_.state();
   group_.output.answers = receiver_.TakeAnswers();
@@ -195,7 +210,7 @@ void Exchange::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
         members_.AllShare(node_.state().cluster_id))
       node_.AdoptClusterId(ClusterId::FromFinal(node_.state().cluster_id.value));
     const bool needs_incarnation = node_.AcceptedByPeer();
-    if (needs_incarnation) parts_.StartNewIncarnation("another process had its node id");
+    if (needs_incarnation) parts_.StartNewIncarnation("another process had this node's id");
   }
   sender_.HandleAnswer(index, answer, receiver_.IsReceiving());
   ConsiderRefusal(members_.peers()[index], answer);
@@ -205,39 +220,44 @@ void Exchange::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
     data_.SetFilling(true);
 }
 
-// Decides what the refusal of a peer says about this node.
+// Updates this node's own state if the peer's refusal shows that this node is fenced, removed, unknown or a
+// duplicate.
 void Exchange::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
   const uint64_t newest = answer.version_vector.NewestIncarnation(options_.node_id);
   const Refusal refusal = answer.refusal;
-  // Reacts once, however many messages of the old incarnation are rejected.
+  // The comparison makes the node start only one new incarnation, however many messages of the old
+  // incarnation are rejected.
   if (refusal == Refusal::kFenced && node_.IsDecided() && newest > node_.state().incarnation)
     parts_.StartNewIncarnation("a peer knows a newer incarnation");
   if (refusal == Refusal::kRemoved) {
     OnReportedRemoved(newest);
     node_.RemovedByPeers();
   }
-  // A peer that has not identified all of its own peers may still find this node among them.
+  // kUnknownMember is not final at first: the peer has not identified all of its own peers, and may still
+  // find this node among them.
   const bool has_waited = group_.now_ms - peer.link().up_since_ms() >= 3 * options_.incarnation_wait_ms;
   if (refusal == Refusal::kNotAMember || (refusal == Refusal::kUnknownMember && has_waited))
     node_.UnknownToPeers();
-  // Right after a restart, the previous process still counts as alive for a moment.
+  // Right after this node restarts, the peer still regards the previous process as alive for a moment. So
+  // only a lasting refusal proves a duplicate.
   const uint64_t duplicate_ms = group_.now_ms - peer.link().duplicate_since_ms();
   if (refusal == Refusal::kDuplicateNodeId && duplicate_ms >= options_.incarnation_wait_ms / 2)
     node_.BecomeDuplicate();
 }
 
-// Decides whether the removed node has a new disk, with which it can be added again. newest: its newest
-// incarnation that the peer knows.
+// Reacts to a peer's report that this node was removed. A removed node can be added again only with a new
+// disk. `newest` is the newest incarnation of this node that the peer knows.
 //
-// | the disk                         | reaction                                                     |
-// | was created after `newest`       | none: it is new, and the node waits to be added              |
-// | holds only the node's own writes | it counts as created in an incarnation above `newest`        |
-// | holds writes of other nodes      | removed for good: it may have keys whose tombstones are gone |
+// | this node's disk                 | reaction                                                           |
+// | was created after `newest`       | none: the disk is new, and the node waits to be added              |
+// | holds only the node's own writes | the disk is treated as created in an incarnation above `newest`    |
+// | holds writes of other nodes      | removed for good: the disk may have keys whose tombstones are gone |
 void Exchange::OnReportedRemoved(uint64_t newest) {
   if (node_.state().removed || node_.state().birth > newest) return;
   if (!data_.HasOnlyOwnWrites()) return parts_.BecomeRemoved();
   if (!node_.IsDecided()) return;
-  if (node_.state().incarnation <= newest) parts_.StartNewIncarnation("it was removed, and has a new disk");
+  if (node_.state().incarnation <= newest)
+    parts_.StartNewIncarnation("this node was removed, and has a new disk");
   node_.RenewBirth();
 }
 

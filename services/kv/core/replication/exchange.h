@@ -1,6 +1,6 @@
-// The flow of everything that arrives on the links: admits, merges and answers the Syncs of peers, and
-// decides what their answers say about this node. A host reports the events of its links here, within a
-// group.
+// Handles everything that arrives from peers: checks, merges and answers their Syncs, and acts on what their
+// answers reveal about this node. It is one of the flows of parts.h. The host reports the events of its links
+// here, within a group.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_EXCHANGE_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_EXCHANGE_H_
 
@@ -15,34 +15,38 @@ class Exchange {
  public:
   Exchange(Parts* parts, Reconciler* reconciler) : parts_(*parts), reconciler_(*reconciler) {}
 
-  // As LamportClock::Follow with the counter of a SyncMessage or a SyncAnswer, but a trace shows it.
+  // Like LamportClock::Follow with the counter of a SyncMessage or a SyncAnswer, but also records a trace
+  // event.
   template <typename Message>
   void Follow(const Message& message) {
     node_.Follow(message);
   }
 
-  // Events of the link to a peer. Discard an answer that arrives after LinkDown, because it may be meant for
-  // a previous process. REQUIRES: the index names a peer.
+  // Events of the link to a peer. The host must discard an answer that arrives after LinkDown, because the
+  // answer may be meant for a previous process. REQUIRES: the index names a peer.
   void LinkUp(PeerIndex peer) { sender_.LinkUp(peer); }
   void LinkDown(PeerIndex peer, std::string why) { sender_.LinkDown(peer, std::move(why)); }
   void ReceiveAnswer(PeerIndex index, const SyncAnswer& answer);
-  // The peer has confirmed this frame of a large message. The frames of each message count from 1, and not
-  // all of them need to be reported.
+  // Reports that the peer has confirmed this frame (piece) of a large message. The frames of each message are
+  // numbered from 1. The host need not report every frame.
   void ReceiveReceipt(PeerIndex peer, uint64_t frame) {
     members_.mutable_peer(peer)->RecordReceipt(frame, group_.now_ms);
   }
 
-  // Events of a link from a peer. A whole message changes keys, so it goes to RawNode::Receive instead.
-  // A frame of a member's large message has arrived. Otherwise as ReceiveReceipt.
+  // Events of a link from a peer. A complete message changes keys, so the host passes it to RawNode::Receive
+  // instead.
+  //
+  // NoteFrame reports that a frame of a member's large message has arrived. Frames are numbered as for
+  // ReceiveReceipt.
   void NoteFrame(uint64_t frame) { receiver_.NoteFrame(frame); }
   void InboundDown(LinkId link) { receiver_.LinkDown(link, group_.now_ms); }
 
  private:
-  friend class Replicator;  // For these two, which no host may call.
+  friend class Replicator;  // Only Replicator may call Receive and CompleteAnswers.
   void Receive(LinkId link, const SyncMessage& message);
   void CompleteAnswers();
 
-  Refusal Admit(LinkId link, const SyncMessage& message);
+  Refusal CheckMergeable(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
   void AdoptRequests(LinkId link, const SyncMessage& message);
   bool MustSendFullSyncFirst(const SyncMessage& message) const;

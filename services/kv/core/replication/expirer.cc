@@ -11,19 +11,25 @@
 namespace lamppost::kv {
 namespace {
 
-// A group keeps the expired values in memory, and the undo log of a primary copies them. So a group reads
-// this much, and the unconfirmed removals take this much, plus one value.
+// Limits how much one group reads, because the group keeps the expired values in memory. Also limits the size
+// of a primary's unconfirmed removals, because the undo log has a copy of each removed value. A single value
+// may exceed the limit.
 constexpr uint64_t kRemovedBytesMax = uint64_t{4} << 20;
-// A copy stays on the disk until the store has flushed or compacted, and must not take the room for that. So
-// on a tight disk, a removal takes a quarter of the spare room but at least this much, and a pause follows.
+// The undo log's copies stay on disk until the store has flushed or compacted, and must not use up the space
+// that flushes and compactions need. So on a nearly full disk, one removal takes at most a quarter of the
+// spare space, or this minimum if that is more, and is followed by a pause.
 constexpr uint64_t kRemovedBytesMin = uint64_t{256} << 10;
 constexpr uint64_t kTightDiskPauseMs = 1000;
 
 }  // namespace
 
-// In a cluster, a node also acts for the nodes that cannot: removed ones, and full ones, which lack the
-// writes that might extend a value. A node that does not wait for all members acts for all of them, because
-// the others may still be waiting.
+// Whether this node removes the expired values that the node `node_id` wrote.
+//
+// In a cluster, each node removes its own values. It also removes the values of nodes that cannot do so
+// themselves: removed nodes, and nodes with a full disk. (A full node refuses the writes of its peers, so it
+// cannot tell whether a peer has extended an expiry.) A node that has stopped waiting for an absent member
+// removes the values of all nodes, because the other nodes may still be waiting for that member, and keep
+// their own values until then.
 bool Expirer::ExpiresFor(const std::string& node_id) const {
   if (duty_ != ExpiryDuty::kOwn) return duty_ == ExpiryDuty::kAll;
   const auto is_full = [&](const Peer& peer) {
@@ -42,15 +48,17 @@ uint64_t Expirer::FirstExpiryUnixMs() const {
   return first_unix_ms;
 }
 
-// Suppose that a primary removes an expired lock, and fails before its replica has the removal. A client then
-// takes the lock at the new primary. A late merge of the removal would give the lock another version, so the
-// removal is undoable.
+// A primary's removals are undoable. Suppose that the primary removes an expired lock, and fails before its
+// replica has the removal. A client then takes the lock on the new primary. If the old removal were not
+// rolled back, it would later reach the new primary as a concurrent write, and would change the version of
+// the lock that the client holds.
 void Expirer::RemoveDue(GetHorizon get_horizon) {
   if (!node_.IsDecided() || !node_.CanStore()) return;
   std::vector<std::string> emptied =
       collector_.SweepCollections(get_horizon, std::bind_front(&Expirer::ExpiresFor, this));
-  // Suppose that a member which is given up has sent a header, but not yet its elements. The horizon does not
-  // wait for them, and the removal would end them everywhere.
+  // Keep a collection that may only seem empty. Suppose that an absent member has sent a collection's header
+  // but not yet its elements, and that this node has stopped waiting for that member. The horizon then does
+  // not wait for the elements, and removing the collection would delete them on all nodes.
   std::erase_if(emptied, [this](const std::string& key) {
     return members_.HasGivenUpAny() && !IsWithin(data_.version_vector(), **table_->Find(key));
   });
@@ -72,8 +80,8 @@ bool Expirer::MayFindExpired() const {
   return group_.now_ms >= expiry_due_ms_ && (removed_bytes_ < kRemovedBytesMax || !IsRemovalUnconfirmed());
 }
 
-// Each group handles a bounded number of values and the next group continues behind them, so a million values
-// that expire at once delay nothing, and an unreadable value does not delay others.
+// Each group handles a bounded number of values, and the next group continues after them. So a million values
+// that expire at once do not block other work, and one unreadable value does not delay the others.
 std::vector<std::string> Expirer::FindExpired(GetHorizon get_horizon) {
   std::vector<std::string> keys;
   if (!MayFindExpired()) return keys;
@@ -93,7 +101,7 @@ std::vector<std::string> Expirer::FindExpired(GetHorizon get_horizon) {
   for (; !due_.empty() && removed_bytes_ < bytes_max && table_->read_bytes() < read_bytes_end;
        due_.pop_front()) {
     ExpiryKey& entry = due_.front();
-    // An earlier group may have found the entry, with another horizon or role.
+    // Check the entry again: an earlier group may have queued it, and the horizon or this node's role may have changed since then.
     if (entry.expires_unix_ms > horizon.unix_ms || !ExpiresFor(entry.node_id)) {
       search->Note(entry.node_id, entry.expires_unix_ms);
     } else if (MayRemove(entry, horizon.stable, value_bytes_max)) {
@@ -104,7 +112,7 @@ std::vector<std::string> Expirer::FindExpired(GetHorizon get_horizon) {
   if (due_.empty() && !search->IsSweeping()) expiry_due_ms_ = group_.now_ms + options_.expiry_ms;
   if (removed_bytes_ >= bytes_max && bytes_max < kRemovedBytesMax)
     expiry_due_ms_ = group_.now_ms + kTightDiskPauseMs;
-  // A damaged index can list a key under two writers.
+  // A corrupt index can list one key under two writers.
   std::sort(keys.begin(), keys.end());
   keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
   return keys;
@@ -120,14 +128,16 @@ void Expirer::FindDueEntries(uint64_t until_unix_ms) {
   due_.assign(std::make_move_iterator(entries.begin()), std::make_move_iterator(entries.end()));
 }
 
-// Returns whether the value of the entry may go now. If it has to wait, a later sweep finds it again.
+// Returns whether the entry's value may be removed now. If the value has to wait, a later sweep finds it
+// again.
 bool Expirer::MayRemove(const ExpiryKey& entry, uint64_t stable, uint64_t value_bytes_max) {
   if (table_->MoveExpiryEntry(entry.key)) return false;
   const absl::StatusOr<const Version*> version = table_->Find(entry.key);
   if (version.ok() && !data_.undo_log()->Contains(entry.key)) {
     // A write may have changed the key since the entry was found.
     if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms) return false;
-    // A member that lacks a Put cannot amend it.
+    // A plain Put need not be stable yet, because a member that has not received the Put cannot have extended
+    // its expiry.
     const bool is_put = (*version)->amendments.empty() && !IsSystemKey(entry.key);
     const bool fits = table_->RecordOf(entry.key)->size() <= value_bytes_max;
     if (fits && (is_put || (*version)->timestamp.counter <= stable)) return true;

@@ -1,6 +1,7 @@
-// The flow that removes expired values and empty collections. Each group does a bounded part of this work, in
-// proportion to the writes. A value goes once it has expired within the horizon (horizon.h), or by the node's
-// own clock with Authority::kSole.
+// Removes expired values and empty collections. It is one of the flows of parts.h. Each group does a bounded
+// amount of this work, in proportion to the rate of writes. A value is removed once its expiry is before the
+// horizon (horizon.h), when no extension of that expiry can still arrive. With Authority::kSole, this node's
+// own clock decides instead.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_EXPIRER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_EXPIRER_H_
 
@@ -15,9 +16,9 @@ namespace lamppost::kv {
 
 // Whose expired values and empty collections a node removes.
 enum class ExpiryDuty {
-  kOwn,   // In a cluster: those that it has written, and those whose writers cannot remove them.
-  kAll,   // As the serving primary of a pair. The removals are undoable.
-  kNone,  // In any other role at a pair, because a removal could race with a write at the primary.
+  kOwn,   // In a cluster: those that this node wrote, and those whose writers cannot remove them.
+  kAll,   // All, as the serving primary of a pair. The removals are undoable.
+  kNone,  // None, in any other role in a pair, because a removal could race with a write on the primary.
 };
 
 class Expirer {
@@ -33,7 +34,7 @@ class Expirer {
   std::vector<std::string> FindExpired(GetHorizon get_horizon);
   // How long the next group may wait before it continues the search.
   uint64_t NextTimeoutMs() const;
-  // No value that this node has to remove expires earlier.
+  // Returns a lower bound for the expiry times of all values that this node has to remove.
   uint64_t FirstExpiryUnixMs() const;
 
  private:
@@ -54,9 +55,10 @@ class Expirer {
   Table* const table_ = data_.table();
   Proposer& proposer_;
   ExpiryDuty duty_ = ExpiryDuty::kOwn;
-  std::deque<ExpiryKey> due_;     // The rest of the latest step of the search.
-  uint64_t removal_counter_ = 0;  // Of the latest removal.
-  uint64_t removed_bytes_ = 0;    // Of that removal, and of the earlier ones that it found unconfirmed.
+  std::deque<ExpiryKey> due_;  // Expired entries that the search has found, and that are not processed yet.
+  uint64_t removal_counter_ = 0;  // The counter of the latest removal.
+  // The size of the values in that removal, plus those in earlier removals that were still unconfirmed then.
+  uint64_t removed_bytes_ = 0;
   uint64_t expiry_due_ms_ = 0;
 };
 

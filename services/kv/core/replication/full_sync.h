@@ -1,8 +1,8 @@
-// Iterates over all versions of a snapshot, or over some buckets of its content hash, ordered by key and in
-// chunks. For full Syncs, repairs and scrubs.
+// Iterates over all versions of a snapshot, or over those in some buckets of its content hash, in key order
+// and in chunks. Used for full Syncs, repairs and scrubs.
 //
 // Each chunk covers a range of keys completely, and the ranges of consecutive chunks are adjacent. So the
-// receiver knows after each chunk up to which key it is complete, and an interrupted full Sync can continue
+// receiver knows after each chunk up to which key it has all data, and an interrupted full Sync can continue
 // from there on a newer snapshot (docs/internals/protocol.md, "Full Sync").
 //
 // Not thread-safe.
@@ -27,7 +27,8 @@ namespace lamppost::kv {
 
 class FullSync {
  public:
-  // The number of keys that a chunk visits. A repair may send only a few of them.
+  // The maximum number of keys that one chunk visits. In a repair, possibly only a few of these keys are in
+  // the selected buckets.
   static constexpr size_t kKeysMax = 10000;
   static constexpr uint64_t kAllBuckets = UINT64_MAX;
 
@@ -44,8 +45,9 @@ class FullSync {
   // Returns the next chunk of about bytes_max. Do not call it after the last chunk.
   absl::StatusOr<Chunk> Next(uint64_t bytes_max);
 
-  // Call it after the last chunk. DATA_LOSS (CONTENT_DAMAGED): the versions do not have the expected content
-  // hash, so they were damaged before the storage could notice.
+  // Compares the versions read with the expected content hash; call it after the last chunk. Fails with
+  // DATA_LOSS (CONTENT_DAMAGED) if they differ, which reveals corruption that the storage's checksums have
+  // missed.
   absl::Status Verify(const ContentHash& expected) const;
 
  private:

@@ -8,7 +8,7 @@
 namespace lamppost::kv {
 namespace {
 
-// The values that a group without writes reads for the counts of the keys.
+// How many expired values CountExpiries may read in a group without writes.
 constexpr size_t kCountedReadsMax = 2500;
 
 }  // namespace
@@ -32,15 +32,16 @@ GarbageCollector::GarbageCollector(const ReplicatorOptions& options, const Store
 void GarbageCollector::LoadTombstoneAges() {
   const absl::Status status = key_tombstones_.Load(*store_, group_->now_ms, group_->unix_ms);
   if (!status.ok())
-    group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
+    group_->Note("restarting the retention time of tombstones", {{"error", std::string(status.message())}});
 }
 
-// A sweep keeps the stable counter with which it has begun.
+// A running sweep keeps the stable counter with which it began, so is_early_ stays set until that sweep has
+// finished.
 void GarbageCollector::SetEarly(bool is_early) {
   is_early_ = is_early || (is_early_ && (key_tombstones_.IsSweeping() || element_tombstones_.IsSweeping()));
 }
 
-// A removed node does not hear of new members, so it cannot know what is stable.
+// A removed node collects nothing. It does not learn of new members, so it cannot know what all members have.
 void GarbageCollector::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
   const auto sweep = [&](TombstoneCollector* collector) {
@@ -48,19 +49,24 @@ void GarbageCollector::CollectTombstones(TombstoneCollector::Stable stable) {
                      std::bind_front(&GarbageCollector::CollectTombstone, this), &group_->output.batch);
   };
   sweep(&element_tombstones_);
-  // The limit counts the tombstones of elements, too. No watch misses them, so they go first.
+  // The limit counts the tombstones of both keys and elements, but watches need only the tombstones of keys.
+  // So the limit is not applied to keys while the sweep of the element tombstones is still running.
   const uint64_t limit = element_tombstones_.IsSweeping() ? UINT64_MAX : options_.tombstones_max;
-  // Deleting small values frees no space while their tombstones stay.
+  // On a full disk, keep no stable tombstones, because deleting small values frees no space while their
+  // tombstones remain.
   key_tombstones_.set_tombstones_max(node_->CanStoreAll() ? limit : 0);
   sweep(&key_tombstones_);
 }
 
-// Returns true if the tombstone is gone now. Keeps tombstones of unfinished Syncs, and those that are not
-// yet durable on this node: the stable counter is the lowest one among incarnations with durable writes, so
-// it can be above a tombstone of an incarnation that has none yet.
+// Removes one tombstone, and returns whether it is gone. Keeps the tombstone if it came in an unfinished Sync
+// or is not yet durable on this node. Such a tombstone can be below the stable counter, because that counter
+// is the minimum over only those incarnations that have durable writes, and the tombstone's incarnation may
+// have no durable write yet.
 //
-// Suppose that a client has put a key at a member that is now given up, and has deleted it here with its
-// session. The tombstone stays until that Put has arrived.
+// If this node has stopped waiting for an absent member (is_early_), it also keeps a tombstone until all
+// writes in the tombstone's causal context have arrived. Suppose that a client has put a key on that member,
+// and has then deleted the key here in the same session. The tombstone must stay until that Put has arrived,
+// because otherwise the Put would bring the key back.
 bool GarbageCollector::CollectTombstone(const std::string& key, const Timestamp& tombstone) {
   if (!data_->version_vector().Covers(tombstone) || !data_->durable().Covers(tombstone)) return false;
   if (IsClientKey(key) && table_->collections()->IsSweeping(key)) return false;
@@ -72,7 +78,8 @@ bool GarbageCollector::CollectTombstone(const std::string& key, const Timestamp&
   return true;
 }
 
-// A recount neither waits for the next sweep nor slows down under load, because commands wait for it.
+// Commands wait for a pending recount (DataState::recounts). So a recount starts without waiting for the next
+// periodic sweep, and does not slow down under load.
 std::vector<std::string> GarbageCollector::SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
                                                             NodePredicate expires_for) {
   Collections* const collections = table_->collections();
@@ -87,7 +94,7 @@ std::vector<std::string> GarbageCollector::SweepCollections(absl::FunctionRef<Ho
   std::erase_if(keys, [&](const std::string& key) {
     const absl::StatusOr<const Version*> header = table_->Find(key);
     if (!header.ok() || *header == nullptr || (*header)->timestamp.counter > stable) return true;
-    collections->RepeatSweep();  // Until the tombstone is here.
+    collections->RepeatSweep();  // Report the collection again until its tombstone is written.
     return data_->undo_log()->Contains(key) || !expires_for((*header)->timestamp.origin.node_id);
   });
   return keys;

@@ -1,5 +1,5 @@
-// Collects tombstones, and drops dead elements. Each group does a bounded part of this work, in proportion to
-// the writes.
+// Garbage collection: removes tombstones, and the dead elements of deleted or replaced collections. Each
+// group does a bounded amount of this work, in proportion to the rate of writes.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_GARBAGE_COLLECTOR_H_
@@ -31,32 +31,37 @@ class GarbageCollector {
   GarbageCollector(const ReplicatorOptions& options, const Store* store, DataSet* data, const LocalNode* node,
                    Group* group);
 
-  // Restores the ages of the tombstones. Call it in the first group with a known time.
+  // Loads the stored ages of the tombstones. Call it in the first group that has a valid time.
   void LoadTombstoneAges();
 
-  // Counts keys that clients or peers have written in this group.
+  // Counts keys that clients or peers have written in this group. The count sets the pace of the sweeps.
   void NoteWrites(size_t keys) { pace_.NoteWrites(keys, group_->now_ms); }
-  // Call it for each received or restored tombstone, because the sweep may have passed its counter.
+  // Call it for each tombstone that is received or restored, because the sweep may already have passed the
+  // tombstone's counter, and would then miss the tombstone.
   void NoteTombstone(uint64_t counter) {
     key_tombstones_.Stored(counter);
     element_tombstones_.Stored(counter);
   }
 
-  // Whether the stable counter leaves out members that are given up. Call it in each group.
+  // Call it in each group. `is_early`: the node has stopped waiting for an absent member, so the stable
+  // counter ignores that member.
   void SetEarly(bool is_early);
-  // Removes tombstones for good that have been stable for long enough. `stable`: as for TombstoneCollector.
+  // Permanently removes the tombstones that all members have had for long enough. `stable`: see
+  // TombstoneCollector.
   void CollectTombstones(TombstoneCollector::Stable stable);
-  // Drops dead elements. Returns the keys of some collections that have been empty within the horizon.
+  // Drops dead elements. Returns the keys of some empty collections whose headers are before the horizon
+  // (horizon.h), so that the caller may remove these collections.
   std::vector<std::string> SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
                                             NodePredicate expires_for);
-  // Call it at the start of each group, before these two sweeps and Expirer, which share the pace.
+  // Call it at the start of each group, before CollectTombstones, SweepCollections and Expirer, which all use
+  // pace().
   void BeginGroup() { pace_.BeginGroup(group_->now_ms); }
   const SweepPace& pace() const { return pace_; }
   // How long the next group may wait before it continues a sweep, or CountExpiries.
   uint64_t NextTimeoutMs() const;
-  // Takes expired values out of the counts of the keys. Call it before DataSet::WriteTo.
+  // Subtracts expired values from the key counts. Call it before DataSet::WriteTo.
   void CountExpiries();
-  // Of the horizon of the latest search for expired values.
+  // Horizon::stable as of Expirer's latest search for expired values.
   uint64_t stable_counter() const { return stable_counter_; }
   void set_stable_counter(uint64_t counter) { stable_counter_ = counter; }
 

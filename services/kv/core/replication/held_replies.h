@@ -1,5 +1,5 @@
-// Replies to writes that asked for several copies (`replicas`). Each one waits until enough members have the
-// write on stable storage, or until its time is up.
+// Replies to writes that asked for several copies (`replicas`). Each reply waits until enough members have
+// the write on stable storage, or until its time is up.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_HELD_REPLIES_H_
@@ -20,7 +20,7 @@ class HeldReplies {
   struct HeldReply {
     ProposalId id;
     WriteResult result;
-    size_t wanted;      // Members that must have the write.
+    size_t wanted;      // The number of members that must have the write.
     uint64_t until_ms;  // On the replicator's clock.
     bool is_undoable;
   };
@@ -29,15 +29,18 @@ class HeldReplies {
 
   explicit HeldReplies(size_t replies_max) : replies_max_(replies_max) {}
 
-  // INVALID_ARGUMENT (REPLICAS_TOO_MANY): there are fewer members. RESOURCE_EXHAUSTED (OVERLOADED): too many
-  // replies wait.
+  // Checks whether the proposal's reply can be held. Fails with INVALID_ARGUMENT (REPLICAS_TOO_MANY) if
+  // `proposal.replicas` exceeds `members`, and with RESOURCE_EXHAUSTED (OVERLOADED) if too many replies are
+  // already waiting.
   absl::Status Check(const Proposal& proposal, size_t members) const;
-  // REQUIRES: Check has accepted the proposal, which asks for several copies (`replicas`).
+  // Holds the reply of a successful write. REQUIRES: the proposal asks for several replicas, and Check has
+  // accepted it.
   void Add(const Proposal& proposal, WriteResult result);
-  // Makes the next TakeDue answer all waiting writes, with the copies known so far.
+  // Makes the next TakeDue answer all waiting writes, each with the number of members known to have it so
+  // far.
   void EndWaits() { is_ending_ = true; }
-  // Appends the replies whose writes have enough members, and DEADLINE_EXCEEDED (REPLICAS_PENDING) for those
-  // whose time is up.
+  // Appends the replies that are due: success if enough members have the write, and DEADLINE_EXCEEDED
+  // (REPLICAS_PENDING) if the time for waiting is up.
   void TakeDue(uint64_t now_ms, CountHolders count_holders, std::vector<Reply>* replies);
 
   const std::vector<HeldReply>& replies() const { return replies_; }

@@ -18,7 +18,8 @@ Horizon HorizonTracker::Advance(const Horizon& own, const VersionVector& version
     candidate_.reset();
   };
   settle();
-  // Writes that no member reports any more were lost with a disk, and never arrive.
+  // Also replace a candidate with writes that no member reports any more. Those writes were lost with a disk,
+  // and will never arrive.
   if (!candidate_ || !candidate_->writes.IsCoveredBy(latest.writes)) candidate_ = latest;
   settle();
   // The latest reports are lower if a member has joined, has lost data, or has set its wall clock back.

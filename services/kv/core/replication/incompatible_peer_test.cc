@@ -14,13 +14,13 @@ namespace {
 
 class TwoReleases {
  public:
-  // A has the version 1.
+  // A has protocol version 1.
   explicit TwoReleases(ProtocolVersion of_b) : cluster_(SpecsWith(of_b), {}, &recorder_) {
     for (const testing::NodeIndex node : {0, 1}) EXPECT_TRUE(cluster_.Start(node).ok());
     Pass(5000);
   }
 
-  // change: is applied to each packet of B.
+  // Lets time pass, and applies `change` to each packet from B.
   template <typename Change>
   void Pass(uint64_t duration_ms, Change change) {
     for (uint64_t passed_ms = 0; passed_ms < duration_ms; passed_ms += 50) {

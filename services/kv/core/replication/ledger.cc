@@ -15,14 +15,14 @@
 namespace lamppost::kv {
 namespace {
 
-// The highest valid number of dropped entries. No node reaches it, and the sum of all does not overflow.
+// The highest valid count of dropped entries. No node reaches it, and the sum over all nodes cannot overflow.
 constexpr uint64_t kDroppedMax = uint64_t{1} << 50;
 // The number of entries that one event can delete.
 constexpr size_t kDeletedMax = 200;
 // If the ledger exceeds its bounds for this long, every node enforces them.
 constexpr uint64_t kOthersBoundAfterMs = 5000;
-// A *place* is a key or one of its elements. Its name in the index has this much of the key, so that a
-// request for a prefix reads few other entries.
+// A *place* is a client's key, or one element of that key. The index identifies a place by this many leading
+// bytes of the key plus hashes, so that a request for a prefix reads few unrelated entries.
 constexpr size_t kPlaceKeyBytesMax = 64;
 
 std::string PlaceOf(absl::string_view key, const std::optional<std::string>& field = {}) {
@@ -42,7 +42,8 @@ Cutoff CutoffOf(const Version* header) {
   return header == nullptr ? Cutoff() : AmendmentsOf(*header).cutoff;
 }
 
-// Returns the winner of an element's entry. element, header: null if there is none.
+// Builds the winning version for the entry of an element. `element` and `header` are null if they do not
+// exist.
 Version WinnerOf(const Timestamp& timestamp, const Version* element, const Version* header) {
   Version winner;
   winner.timestamp = timestamp;
@@ -51,8 +52,9 @@ Version WinnerOf(const Timestamp& timestamp, const Version* element, const Versi
   return winner;
 }
 
-// Returns the writes of an element that its successor has dropped without replacing them. An increment does
-// that with the writes that are dead at its node.
+// Returns the writes of an element that the next version, `successor`, has dropped without overwriting them.
+// This happens if `successor` is an increment, and the collection's header on the incrementing node had cut
+// off those writes.
 std::vector<Timestamp> DroppedWrites(const Version& version, const Version& successor) {
   const ElementState state = ElementStateOf(successor);
   const std::vector<Timestamp> kept = state.Writes();
@@ -158,7 +160,7 @@ void Ledger::AddUndone(const std::string& stored_key, const Version* restored, c
   Add(stored_key, restored == nullptr ? absent : *restored, undone, /*is_undone=*/true);
 }
 
-// A header has no content of its own.
+// A collection header that loses gets no entry, because it has no content of its own.
 bool Ledger::Add(const std::string& stored_key, const Version& winner, const Version& loser, bool is_undone) {
   if (IsElementKey(stored_key)) return AddElement(stored_key, winner, loser, is_undone);
   if (loser.replaces_expired || loser.IsHeader()) return true;
@@ -171,8 +173,12 @@ bool Ledger::Add(const std::string& stored_key, const Version& winner, const Ver
   return true;
 }
 
-// A removal that loses is no conflict, as at a single Redis. The header has already been merged or restored.
-// So it may have ended the loser, and only EndedWrites know whether a client meant that.
+// The removal of an element gets no entry if it loses, because on a single Redis server a later write would
+// override the removal, too.
+//
+// The collection's header has already been merged or restored, so the header may have cut off the loser. Only
+// an EndedWrites record can tell whether a client removed the loser on purpose, so the loser also goes into
+// ending_ for FindEnd.
 bool Ledger::AddElement(const std::string& stored_key, const Version& winner, const Version& loser,
                         bool is_undone) {
   const std::optional<ElementKey> element = ParseElementKey(stored_key);
@@ -217,8 +223,11 @@ std::vector<absl::string_view> Ledger::EndedWritesAfter(absl::string_view key, u
   return stored_keys;
 }
 
-// The index lacks the EndedWrites of this group. A successor may even come with the message that leads to
-// them. So may the end of an element that is still live, if a full Sync drops it.
+// Remembers the element whenever an EndedWrites may concern it. The index alone cannot decide that, because
+// it does not have the EndedWrites of the current group yet. Such a record may even result from the very
+// message that brings the successor, or from a full Sync that drops an element that is still live here. So,
+// apart from the elements of consumer groups, an element is ignored only if its successor drops no writes, or
+// if it has no successor and the index proves that no EndedWrites concerns it.
 void Ledger::OnElementEnding(const std::string& stored_key, const Version& version,
                              const Version* successor) {
   if (IsGroupElementKey(stored_key)) return;
@@ -235,19 +244,23 @@ void Ledger::OnElementEnding(const std::string& stored_key, const Version& versi
     ending_.push_back({stored_key, version, std::nullopt});
 }
 
-// Returns why the element has lost writes, or nothing if a client has removed them or they have expired.
-// Without EndedWrites, they are lost only if an element has arrived before the header of its node:
+// Returns the EndedWrites that explains why the element's writes were lost in a conflict. Returns nullopt if
+// a client removed the writes on purpose, or if the writes expired.
 //
-// | that element    | the writes are lost if                                              |
-// | is this one     | a Put or Delete has ended them, and the header did not know them    |
-// | is a successor  | they are live here, and the successor has missed an extension       |
+// If no such record is stored, writes are lost only if an element has arrived before the collection header
+// that was written together with it. The result is then constructed here:
+//
+// | the early element is | the writes are lost if                                                       |
+// | the ending element   | a concurrent Put or Delete of the key has cut the writes off                 |
+// | its successor        | they are live here, and the successor has missed an extension of the expiry  |
 std::optional<EndedWrites> Ledger::FindEnd(const EndingElement& ending) const {
   const ElementKey element = *ParseElementKey(ending.stored_key);
   const ElementState state = ElementStateOf(ending.version);
   const std::vector<Timestamp> writes = state.Writes();
   if (writes.empty()) return std::nullopt;
-  // Suppose that two Deletes have each ended an increment of one field. The entry for the earlier Delete has
-  // both increments, so the end that found the most live writes counts.
+  // If several records match, use the record that describes the earliest loss, when the most writes were
+  // still live. Suppose that two Deletes have each cut off one increment of the same field. The entry for the
+  // earlier Delete then contains both increments.
   std::optional<EndedWrites> earliest;
   int most_live = 0;
   for (const absl::string_view found : EndedWritesAfter(element.key, absl::c_min_element(writes)->counter)) {
@@ -304,7 +317,7 @@ void Ledger::AddEnded(const EndingElement& ending) {
          .ended_by = ended->rule});
 }
 
-// Completes the conflict with its time.
+// Sets the conflict's time and queues it for RecordLosses, unless it needs no entry or is already recorded.
 void Ledger::Queue(Conflict conflict) {
   if (IsInternalKey(conflict.key)) return;
   const uint64_t unix_ms = group_->unix_ms;
@@ -312,10 +325,10 @@ void Ledger::Queue(Conflict conflict) {
   if (loser.IsTombstone() ? !conflict.winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
   conflict.found_unix_ms = unix_ms;
   std::string entry_key = ConflictKey(conflict);
-  if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
+  if (IsRecorded(entry_key)) return;  // Another node or code path has already recorded it.
   if (!losses_keys_.insert(std::move(entry_key)).second) return;
   const uint64_t bytes_max = std::min(limits().bytes_max, limits().group_bytes_max);
-  if (BytesOf(conflict) > bytes_max) {  // It must not displace all others.
+  if (BytesOf(conflict) > bytes_max) {  // Drop it, so that it does not displace all other entries.
     ++dropped_losses_;
     return;
   }
@@ -349,7 +362,7 @@ void Ledger::RecordLosses(Write write) {
   for (const Conflict& conflict : std::exchange(losses_, {})) {
     Operation entry = EntryOf(conflict);
     if (IsRecorded(entry.key)) continue;
-    // Each one is a separate event, since a catch-up cannot split an event.
+    // Write each entry as a separate event, because a catch-up cannot split a large event into chunks.
     const absl::Status status = write({std::move(entry)});
     if (!status.ok()) {
       ++dropped_losses_;
@@ -376,12 +389,13 @@ void Ledger::EnforceBounds(bool is_first_responding, Write write) {
   const absl::Status status = write({{LedgerDroppedKey(options_.node_id),
                                       action::Put{{Value::Kind::kData, EncodeLedgerDropped(dropped)}}}});
   if (!status.ok())
-    group_->Note(absl::StrCat("cannot count the dropped entries of the ledger: ", status.message()));
+    group_->Note("cannot count the dropped entries of the ledger",
+                 {{"error", std::string(status.message())}});
 }
 
-// Leaves some room, so that not every new entry causes a deletion. Entries are deleted like any other key, so
-// that all nodes keep the same ones regardless of the order of messages. Returns the number of deleted
-// entries, and skips unreadable ones.
+// Deletes the oldest records until the ledger is an eighth below its limits, so that not every new entry
+// causes a deletion. Records are deleted like any other key, so all nodes keep the same records regardless of
+// the order of messages. Skips unreadable records, and returns the number deleted.
 size_t Ledger::DropSurplus(Write write) const {
   const size_t entries_kept = limits().entries_max - limits().entries_max / 8;
   const uint64_t bytes_kept = limits().bytes_max - limits().bytes_max / 8;

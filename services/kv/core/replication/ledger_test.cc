@@ -171,7 +171,8 @@ TEST_F(LedgerTest, ResolutionWritesTheKeyAndItsLedgerEntries) {
   EXPECT_EQ(ledger_.open(), 0u);
 }
 
-// The latest content of both versions is their common base, so they have the same timestamp in the entry.
+// Both versions derive their latest content from the same base, so the winner and the loser have the same
+// timestamp in the entry.
 TEST_F(LedgerTest, ReadsAnEntryWhoseWinnerIsTheTombstoneOfTheLosersBase) {
   for (const bool replaces_expired : {false, true}) {
     const uint64_t base = replaces_expired ? 1 : 2;

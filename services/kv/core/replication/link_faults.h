@@ -1,5 +1,5 @@
-// Decides the fate of messages on faulty links, for tests, demonstrations and the simulator. The caller
-// carries the decisions out.
+// Fault injection for links, used by tests, demonstrations and the simulator. This module decides whether
+// each message is dropped, delayed or duplicated, and the caller carries the decision out.
 //
 // Deterministic: the same seed and the same calls give the same results. Not thread-safe. Times are
 // milliseconds of a monotonic clock.
@@ -19,13 +19,13 @@ namespace lamppost::kv {
 struct LinkFault {
   static constexpr uint64_t kDelayMsMax = 3'600'000;
 
-  bool cut = false;        // Nothing arrives.
+  bool cut = false;        // A network partition: no message arrives.
   uint64_t delay_ms = 0;   // Delay added to each message.
   uint64_t jitter_ms = 0;  // Further random delay for each message. Messages may overtake each other.
   // Probabilities for each message, from 0 to 1.
   double drop = 0;
   double duplicate = 0;
-  double reorder = 0;     // Delayed so that later messages may arrive first.
+  double reorder = 0;     // The message is delayed so that later messages may arrive first.
   uint64_t until_ms = 0;  // When the fault ends; 0: when it is cleared.
 
   bool IsNone() const {
@@ -36,7 +36,7 @@ struct LinkFault {
 // INVALID_ARGUMENT (FAULT_INVALID): an invalid probability, a delay of more than an hour, or no fault at all.
 absl::Status CheckFault(const LinkFault& fault);
 
-// The fate of one message.
+// What happens to one message.
 struct Fate {
   std::vector<uint64_t> delays_ms;  // One for each copy that arrives; empty: the message is lost.
   bool delayed = false;             // Some copy arrives later than without the fault.
@@ -48,7 +48,7 @@ class LinkFaults {
  public:
   explicit LinkFaults(uint64_t seed) : random_(seed) {}
 
-  // Replaces the fault on the way to this node.
+  // Replaces the fault on the link to the node `to`.
   void Set(const std::string& to, LinkFault fault) { faults_[to] = fault; }
   // Returns whether there was a fault.
   bool Clear(const std::string& to) { return faults_.erase(to) > 0; }

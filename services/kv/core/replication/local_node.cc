@@ -13,10 +13,11 @@ namespace {
 constexpr uint64_t kBlockMin = 512;
 constexpr uint64_t kHeadroom = kBlockMin / 8;  // See LamportClock.
 constexpr uint64_t kRatePeriodMs = 500;
-// Each reservation costs an fsync. If a period needs more of them, the block grows.
+// Each reservation costs an fsync. If one period needs more reservations than this, the block size grows.
 constexpr uint64_t kReservationsPerPeriod = 2;
 
-// Describes a message with this timestamp, from any process.
+// Returns the trace point for the arrival of a message with this timestamp. The sender is not trusted, so its
+// node id is validated.
 TracePoint ArrivalOf(const Timestamp& sent, Carries carries) {
   TracePoint point;
   if (CheckNodeId(sent.origin.node_id).ok()) point.peer = sent.origin.node_id;
@@ -53,7 +54,7 @@ void LocalNode::RenewReservation(size_t replies) {
   group_->changes_state = true;
 }
 
-// Shrinks a block that would last for many periods.
+// Shrinks the block size if the block would last for many periods at the current rate of events.
 void LocalNode::AdaptBlock() {
   if (group_->now_ms - period_ms_ < kRatePeriodMs) return;
   const uint64_t now = clock_->now();
@@ -62,7 +63,8 @@ void LocalNode::AdaptBlock() {
   period_ms_ = group_->now_ms;
   period_reservations_ = 0;
   if (block_ == kBlockMin || used >= block_ / 8) return;
-  // If a reservation is in progress, the end of its fsync would raise the clock's limit above the stored one.
+  // Do not shrink while a reservation waits for its fsync. The end of that fsync would raise the clock's
+  // limit above the lowered stored limit.
   const bool is_reserving = clock_->limit() < state_.clock_limit;
   if (is_reserving) return;
   block_ = std::max(kBlockMin, 4 * used);
@@ -77,7 +79,8 @@ void LocalNode::ReleaseClock() {
   group_->output.urgency = Urgency::kMustBeStable;
 }
 
-// Other threads may advance the clock at the same time, so only a jump to `least` needs the earlier reading.
+// Other threads may advance the clock concurrently, so the previous counter is normally `counter - 1`. The
+// earlier reading is used only if the clock has jumped to `least`.
 uint64_t LocalNode::Tick(uint64_t least) {
   const uint64_t before = clock_->now();
   const uint64_t counter = clock_->TickUnreserved(least);
@@ -101,7 +104,7 @@ template void LocalNode::Follow(const SyncMessage& message);
 template void LocalNode::Follow(const SyncAnswer& message);
 
 void LocalNode::Stamp(const std::string& receiver, SyncMessage* message) {
-  // The clocks of idle nodes stand still.
+  // Only a message with entries advances the clock, so the clocks of idle nodes stand still.
   const bool is_event = !EntriesOf(*message).empty();
   Sign(is_event ? Tick() : clock_->now(), message);
   if (!is_event || !tracer_.IsOn()) return;
@@ -112,8 +115,9 @@ void LocalNode::Stamp(const std::string& receiver, SyncMessage* message) {
   message->trace = tracer_.Happened(std::move(point));
 }
 
-// Traces only the arrival of a rejected message, not its contents, since any process may have sent it. The
-// vector clock of a member still counts, because its message has moved this node's clock.
+// For a rejected message, only the arrival is traced and not the contents, because the sender is not trusted.
+// If the sender is a member, the sender's vector clock is still added to this node's vector clock, because
+// the message has advanced this node's Lamport clock.
 void LocalNode::Received(const SyncMessage& message, Refusal refusal) {
   if (EntriesOf(message).empty()) return;
   const uint64_t counter = Tick();
@@ -141,7 +145,9 @@ void LocalNode::StartIncarnation(uint64_t newest, const std::string& why) {
   if (state_.birth == 0) state_.birth = state_.incarnation;
   group_->changes_state = true;
   group_->output.urgency = Urgency::kMustBeStable;
-  group_->Note(absl::StrCat("starts a new incarnation, ", ToString(stored_origin()), ": ", why));
+  // The first incarnation is part of every first start. A later one shows that data may have been lost.
+  group_->Log(number == 1 ? LogEvent::Level::kDebug : LogEvent::Level::kInfo, "new incarnation",
+              {{"origin", ToString(stored_origin())}, {"cause", why}});
 }
 
 void LocalNode::RenewBirth() {
@@ -191,7 +197,7 @@ void LocalNode::BecomeDuplicate() {
   is_duplicate_ = true;
   group_->output.batch.Put(Space::kMeta, std::string(kDuplicateKey), "");
   group_->output.urgency = Urgency::kMustBeStable;
-  group_->Warn("rejects writes: its peers know another process with this node id (DUPLICATE_NODE_ID)");
+  group_->Warn("rejecting writes: the peers know another process with this node id (DUPLICATE_NODE_ID)");
 }
 
 void LocalNode::BecomeRemoved() {
@@ -221,13 +227,14 @@ std::optional<absl::Status> LocalNode::DeletionRefusal(size_t members) const {
         "address",
         1000);
   }
-  // These writes would not replicate until the node is added.
+  // A node that is not a member rejects writes, because they would not replicate until it is added.
   if (is_nonmember_ || is_misplaced_) return CheckReady(Readiness::kNotAMember);
   return CanStore() && exempt_ != Exempt::kPeers ? std::nullopt : write_refusal_;
 }
 
-// The disk has the records twice for a while, in RocksDB's log and in a table. The memory has about five
-// copies. Smaller events are left to the reserve, which RefuseWrites protects.
+// Estimates the disk space as 2/5 of the memory: the event's records are in memory about five times, and
+// temporarily on disk twice, in RocksDB's log and in a table file. Small events are not checked, because they
+// fit into the disk reserve, which RefuseWrites protects.
 absl::Status LocalNode::CheckDiskRoom(uint64_t memory_bytes) const {
   constexpr uint64_t kSmallBytes = uint64_t{16} << 20;
   const uint64_t bytes = memory_bytes / 5 * 2;

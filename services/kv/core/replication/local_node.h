@@ -1,4 +1,4 @@
-// This node: its clock, its incarnation, and whether it may write.
+// The local node's own state: its Lamport clock, its incarnation, and whether it may write.
 //
 // A write is an event, and so is sending or receiving a message with entries. Each event has a Lamport
 // counter of its own. Other messages and answers only raise the receiver's clock to that of the sender.
@@ -25,14 +25,17 @@
 
 namespace lamppost::kv {
 
-// The writes that a node still stores while it rejects others.
+// The writes that a node still stores while it refuses all others, for example on a full disk.
 enum class Exempt {
   kNothing,
-  // Deletions of keys and fields, expiry, messages that shrink the data, and changes of the members, because
-  // an absent member blocks expiry.
+  // Writes that free disk space: deletions of keys and fields, removals of expired values, and messages that
+  // shrink the data. Also changes of the membership, because an absent member blocks the removal of expired
+  // values.
   kDeletions,
-  kDeletionsAndPeers,  // Also all other messages. Expiry needs them, because they may extend a value.
-  kPeers,              // All messages, but no deletions of clients.
+  // Also all messages from peers. The node cannot remove expired values until it has these messages, because
+  // a message may extend an expiry.
+  kDeletionsAndPeers,
+  kPeers,  // All messages from peers, but no deletions by clients.
 };
 
 class LocalNode {
@@ -45,17 +48,20 @@ class LocalNode {
   void Load(const LocalState& state, bool is_duplicate);
   const LocalState& state() const { return state_; }
 
-  // Call it once; it creates the clock. Each reservation takes effect when its group is fsynced.
+  // Creates the clock; call it once. The clock issues only counters that were *reserved* on disk, so that it
+  // never repeats one after a crash. A reservation takes effect when its group is fsynced.
   void StartClock();
   LamportClock* clock() const { return clock_.get(); }
-  // Lets the reservation reach well beyond the counter, before the next group begins.
+  // Makes this group reserve counters well beyond `counter`, and fsync the reservation before the next group
+  // begins.
   void Reserve(uint64_t counter) {
     reserve_beyond_ = std::max(reserve_beyond_, counter);
     group_->output.urgency = Urgency::kMustBeStable;
   }
-  // Call it after the last Tick of each group. Reserves the counters that the group has issued, `replies`
-  // more for its replies, and a block for further events, half a block ahead of the need. A crash skips the
-  // unused part of the block, so a logical clock adapts the block to its rate of events.
+  // Call it after the last Tick of each group. Ensures that the reservation covers the counters that the
+  // group has issued, and `replies` more for its replies. Reserves a new block of counters when less than
+  // half a block remains. A crash skips the unused part of the block. To keep that jump small, a logical
+  // clock adapts the block size to its rate of events.
   void RenewReservation(size_t replies);
   void ReleaseClock();
   bool IsClockReleased() const { return is_clock_released_; }
@@ -70,46 +76,52 @@ class LocalNode {
   // Fills in the clock and the sender of an outgoing message or answer.
   void Stamp(const std::string& receiver, SyncMessage* message);
   void Stamp(SyncAnswer* answer) const { Sign(clock_->now(), answer); }
-  // Counts the receipt of a message as an event if it is one. `refusal`: this node's reaction.
+  // Advances the clock for a received message that has entries, and traces it. `refusal`: this node's answer
+  // to the message.
   void Received(const SyncMessage& message, Refusal refusal);
   Tracer* tracer() { return &tracer_; }
 
-  // Until the node has decided whether it may continue in its stored incarnation, it writes nothing, and the
-  // origin `me` has no incarnation.
+  // Whether the node has decided, after its start, to continue its stored incarnation or to start a new one.
+  // Until then it writes nothing, and me() has the incarnation 0.
   bool IsDecided() const { return is_decided_; }
   // REQUIRES: !IsDecided(), and an incarnation is stored or has been started.
   void Decide();
   Origin stored_origin() const { return {options_.node_id, state_.incarnation}; }
   Origin me() const { return {options_.node_id, is_decided_ ? state_.incarnation : 0}; }
-  // Starts an incarnation above `newest`, the newest one that any node knows. It is durable with the group.
+  // Starts an incarnation above `newest`, which is the newest incarnation of this node that any node knows.
+  // The change is fsynced with the current group.
   void StartIncarnation(uint64_t newest, const std::string& why);
-  // Declares the data directory to be created in the present incarnation. REQUIRES: IsDecided().
+  // Treats the data directory as if it had been created in the current incarnation (LocalState::birth).
+  // REQUIRES: IsDecided().
   void RenewBirth();
 
-  // Gives a store without a cluster id a provisional one.
+  // If the store has no cluster id yet, gives it a random provisional one.
   void DrawClusterId();
-  // Takes a member's id if it is final or lower, unless the own id is final. So all first members arrive at
-  // the lowest of their ids, in whichever groups they meet. The change is durable with the group.
+  // Adopts a member's cluster id if that id is final or lower than this node's, unless this node's id is
+  // already final. So all initial members agree on the lowest of their ids, in whatever order they meet. The
+  // change is fsynced with the current group.
   void AdoptClusterId(const ClusterId& of_member);
-  // See Membership::IsInForeignCluster. The node then rejects writes.
+  // Set while Membership::IsInForeignCluster holds. The node then rejects writes.
   void set_misplaced(bool is_misplaced) { is_misplaced_ = is_misplaced; }
   bool IsMisplaced() const { return is_misplaced_; }
 
-  // A peer accepts this node as a member. Returns whether the node needs a new incarnation, because another
-  // process may have written in the present one.
+  // Records that a peer accepts this node as a member. Returns whether the node needs a new incarnation,
+  // because a duplicate process may have written in the current one.
   bool AcceptedByPeer();
-  // A peer knows that the node is not a member any more, or does not know it.
+  // These record that this node is not a member: a peer reports that this node was removed, or the peer does
+  // not know this node.
   void RemovedByPeers();
   void UnknownToPeers() { is_nonmember_ = !state_.joined; }
   void BecomeNonmember() { is_nonmember_ = true; }
   bool IsNonmember() const { return is_nonmember_; }
-  // Only the operator knows which of two processes should stay. This one rejects writes, also after a
-  // restart, until a peer reaches it at the node's address.
+  // Records that the peers know another process with this node's id. Only the operator can tell which of the
+  // two processes should stay. This process rejects writes, also after a restart, until a peer reaches this
+  // process at the node's address.
   void BecomeDuplicate();
   bool IsDuplicate() const { return is_duplicate_; }
   void BecomeRemoved();
 
-  // Stores the shape of the options.
+  // Stores the mode (cluster or pair) that the options specify.
   void AdoptShape();
 
   // See PairControl::SetFence.
@@ -119,7 +131,7 @@ class LocalNode {
     return fence_ != other_fence && fence_ != 0 && other_fence != 0;
   }
 
-  // While a status is set, the node stores only the exempt writes.
+  // While `why` is set, the node refuses all writes with that status, except for those that `exempt` names.
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt) {
     write_refusal_ = std::move(why);
     exempt_ = exempt;
@@ -136,11 +148,13 @@ class LocalNode {
   }
   uint64_t free_disk_bytes() const { return free_disk_bytes_; }
   uint64_t spare_disk_bytes() const { return spare_disk_bytes_; }
-  // RESOURCE_EXHAUSTED (DISK_FULL) if a large event with this sum of VersionMemoryBytes may fill the disk.
+  // Fails with RESOURCE_EXHAUSTED (DISK_FULL) if a large event might fill the disk. `memory_bytes`: the sum
+  // of VersionMemoryBytes over its versions.
   absl::Status CheckDiskRoom(uint64_t memory_bytes) const;
-  // Returns the error with which writes are rejected at present, if any. `members`: including this node.
+  // Returns the error with which writes are currently rejected, if any. `members`: the number of members,
+  // including this node.
   std::optional<absl::Status> WriteRefusal(size_t members) const;
-  // The same for deletions.
+  // Like WriteRefusal, for deletions.
   std::optional<absl::Status> DeletionRefusal(size_t members) const;
 
  private:
@@ -165,8 +179,8 @@ class LocalNode {
   uint64_t previous_counter_ = 0;
   uint64_t reserve_beyond_ = 0;  // See Reserve.
   uint64_t block_ = 0;           // The number of counters in a reservation.
-  // The period in which the rate of events is measured: its start, the counter then, and the reservations
-  // since.
+  // The current period for measuring the rate of events: when it began, the counter at that time, and the
+  // number of reservations since then.
   uint64_t period_ms_ = 0;
   uint64_t period_counter_ = 0;
   uint64_t period_reservations_ = 0;

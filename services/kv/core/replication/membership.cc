@@ -20,9 +20,10 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kClockLeadMaxMs = 60'000;
-// In Space::kMeta, followed by the node id of a peer.
+// The key of a peer's stored memory limit in Space::kMeta is this prefix plus the peer's node id.
 constexpr absl::string_view kMemoryKeyPrefix = "memory/";
-// In Space::kMeta: the addresses of --peers at the store's first write, and Membership::foreign_seed_.
+// Keys in Space::kMeta. The first holds the addresses of --peers at the time of the store's first write, and
+// the second holds Membership::foreign_seed_.
 constexpr absl::string_view kSeedsKey = "seeds";
 constexpr absl::string_view kForeignSeedKey = "foreign";
 
@@ -30,7 +31,7 @@ Operation RecordOperation(const std::string& node_id, const MemberRecord& record
   return {MemberKey(node_id), action::Put{{Value::Kind::kData, EncodeMemberRecord(record)}}};
 }
 
-// For the log. Returns null unless the refusal concerns the sending process itself.
+// Returns the reason for the log, or null if the refusal is not about the identity of the sender.
 const char* WhyRejected(Refusal refusal) {
   switch (refusal) {
     case Refusal::kUnknownMember:
@@ -229,14 +230,14 @@ bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
   return record != nullptr && (record->state == MemberState::kRemoved || IsBarred(*record, birth));
 }
 
-// For a compatible sender of this cluster that is neither this node nor removed:
+// If the sender is compatible, belongs to this cluster, and is neither this node nor removed, the result is:
 //
-// | peer with the sender's node id            | result                                   |
-// | none, and some peer is not identified yet | kUnknownMember                           |
-// | none                                      | kNotAMember                              |
-// | has answered as the sending process       | kNone, or kFenced for an old incarnation |
-// | has just answered as another process      | kDuplicateNodeId                         |
-// | any other                                 | kNotAtAddress                            |
+// | the peer with the sender's node id                  | result                                   |
+// | does not exist, and some peer is not identified yet | kUnknownMember                           |
+// | does not exist                                      | kNotAMember                              |
+// | has answered as the sending process                 | kNone, or kFenced for an old incarnation |
+// | has just answered as a different process            | kDuplicateNodeId                         |
+// | is in any other state                               | kNotAtAddress                            |
 Refusal Membership::CheckSender(const SyncMessage& message) const {
   const Origin& sender = message.clock.origin;
   if (message.cluster != options_.cluster || message.shape != options_.shape ||
@@ -279,7 +280,8 @@ bool Membership::RefusesProcess(const Peer& peer, uint64_t boot_id) const {
   return peer.IsIncompatible(boot_id) && group_->now_ms < peer.incompatibility()->refused_until_ms;
 }
 
-// A stray copy of a member must not disturb the process that answers at the member's address.
+// While a member answers at its address, an unreadable message from another process with the same node id is
+// ignored. A stray copy of a member must not make the real member look incompatible.
 void Membership::NoteUnreadable(const ProcessId& sender, const Dialect& dialect) {
   for (Peer& peer : peers_) {
     if (!IsIdentified(peer) || peer.node_id() != sender.node_id) continue;
@@ -288,8 +290,9 @@ void Membership::NoteUnreadable(const ProcessId& sender, const Dialect& dialect)
   }
 }
 
-// Only an unreadable message prolongs this node's own refusal. Otherwise two nodes would refuse each other
-// for ever, each because the other one does.
+// Only a message that this node cannot read extends the time for which it refuses the peer. If the peer's
+// refusal also extended that time, the two nodes would refuse each other forever, each because the other one
+// does.
 void Membership::NoteIncompatible(Peer* peer, uint64_t boot_id, const Dialect& dialect) {
   Incompatibility next = {boot_id, ToString(Refusal::kIncompatible)};
   if (!dialect.IsReadableBy(options_.protocol)) {
@@ -304,7 +307,8 @@ void Membership::NoteIncompatible(Peer* peer, uint64_t boot_id, const Dialect& d
   peer->set_incompatibility(std::move(next));
 }
 
-// Right after a start, a member may be unknown for a moment, or its previous process may still be known.
+// A rejection is logged only if it persists, because right after a start, a member may be unknown for a
+// moment, or its previous process may still be known.
 void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal) {
   constexpr size_t kNotedMax = 64;
   const bool is_rejected = WhyRejected(refusal) != nullptr;
@@ -320,7 +324,7 @@ void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal)
   std::optional<uint64_t>& since_ms = it->second;
   if (is_new || !since_ms || group_->now_ms - *since_ms < 3 * options_.incarnation_wait_ms) return;
   since_ms.reset();
-  group_->Warn(absl::StrCat("rejects a node with the id ", process.node_id, ": ", WhyRejected(refusal)));
+  group_->Warn(absl::StrCat("rejected a node with the id ", process.node_id, ": ", WhyRejected(refusal)));
 }
 
 void Membership::DropOwnEntry(const std::string& address) {
@@ -333,7 +337,9 @@ void Membership::DropOwnEntry(const std::string& address) {
 
 // Stops sending to the peer, and stops waiting for it.
 void Membership::Retire(Peer* peer, std::string why) {
-  group_->Note(absl::StrCat("peer ", peer->name(), ": ", why));
+  // It is normal for --peers to list the node itself.
+  const auto level = why == ToString(Refusal::kSelf) ? LogEvent::Level::kDebug : LogEvent::Level::kInfo;
+  group_->Log(level, absl::StrCat("peer ", peer->name(), ": ", why));
   peer->Retire(std::move(why));
 }
 
@@ -369,8 +375,8 @@ void Membership::MeasureClockOffset(Peer* peer, uint64_t round_trip_ms) {
   if (change == ClockOffset::Change::kBecameLarge) {
     group_->Warn(absl::StrCat("the wall clock of ", peer->node_id(), " is ", std::abs(offset.ms()), " ms ",
                               offset.ms() > 0 ? "ahead of" : "behind",
-                              " this node's: values expire at different times, and with --clock hybrid an "
-                              "earlier write can win; check NTP on both hosts"));
+                              " this node's clock: values expire at different times, and with --clock hybrid "
+                              "an earlier write can win; check NTP on both hosts"));
   } else if (change == ClockOffset::Change::kBecameSmall) {
     group_->Note(absl::StrCat("the wall clock of ", peer->node_id(), " agrees with this node's again"));
   }
@@ -424,16 +430,18 @@ bool Membership::IsInForeignCluster() const {
   return has_foreign_seed;
 }
 
-// Suppose that the peer has a final id, which all of its first members had, and that this store lacks it. The
-// store is then a new disk, a node that is being added, or foreign. It is neither of the first two if it has
-// moved and the peer knows an incarnation of its node.
+// If the peer has a final cluster id, all initial members had that id. A store without that id is therefore a
+// new disk, a node that is being added, or a foreign store. The store is not a new disk if it has writes from
+// a time with other --peers. It is not being added if the peer already knows an incarnation of its node id.
+// If both hold, the store must be foreign.
 bool Membership::IsOutsiderTo(const SyncAnswer& answer) const {
   return has_moved_ && answer.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value &&
          answer.version_vector.NewestIncarnation(options_.node_id) != 0;
 }
 
-// The version vector rises only at the end of a catch-up. Comparing nodes instead of counters lets any
-// complete peer fill this node, even if another peer was ahead and is gone.
+// The version vector rises only at the end of a catch-up, so any nonzero entry for a node proves that a
+// catch-up with that node's data has finished. Comparing node ids instead of counters lets any complete peer
+// finish the initial sync, even if another peer was further ahead and is now gone.
 bool Membership::HasDataOfAllNodes() const {
   const VersionVector& own = data_->version_vector();
   bool has_all_writes = true;
@@ -455,7 +463,8 @@ bool Membership::CanCompletePartiallySynced() const {
     if (counter <= data_->version_vector().At(origin)) continue;
     for (const Peer& peer : peers_) {
       if (peer.is_retired()) continue;
-      // An answer that precedes the write may also precede its incarnation.
+      // The peer may be the origin of the write even if it reported an older incarnation: since its latest
+      // answer, the peer may have started the newer incarnation and made the write.
       const VersionVector& reported = peer.report().version_vector;
       const bool may_be_origin = !peer.has_answered() || peer.incarnation() == origin.incarnation ||
                                  (peer.incarnation() < origin.incarnation && reported.Max() < counter);
@@ -497,15 +506,18 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
     NoteIncompatible(peer, answer.boot_id, answer.dialect);
     return false;
   }
-  // Suppose that a member's address leads to a foreign node whose id is still provisional. It may know
-  // another process with this node's id, or none. A member with a new disk would not say so.
+  // Do not believe a node with a different cluster id that calls this node a duplicate, removed or unknown. A
+  // member's address may lead to a foreign node whose cluster id is still provisional. That node either knows
+  // another process with this node's id, or does not know the id at all. A real member with a new disk would
+  // not answer like that.
   const bool denies = answer.refusal == Refusal::kDuplicateNodeId || answer.refusal == Refusal::kRemoved ||
                       answer.refusal == Refusal::kNotAMember;
   if (denies && !has_other_id && own_.cluster_id.is_final && answer.cluster_id.value != own_.cluster_id.value)
     return refuse(ToString(answer.refusal));
   if (node_id == options_.node_id) {
     if (answer.boot_id != options_.boot_id) return refuse(ToString(Refusal::kDuplicateNodeId));
-    // An address that belonged to another member is kept, because that member still exists.
+    // This node has reached itself. If the address used to lead to another member, keep the peer, because
+    // that member still exists.
     if (!peer->node_id().empty()) return refuse(ToString(Refusal::kSelf));
     Retire(peer, ToString(Refusal::kSelf));
     return false;
@@ -519,14 +531,15 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (!plausible) return refuse("the peer sent an invalid identity");
   if (IsRefused(node_id, answer.birth))
     return refuse(absl::StrCat("the peer was removed. To bring it back, ", kHowToReturn));
-  // A name can lead to another member for a while. That must not retire either of the two.
+  // A host name can temporarily resolve to another member. So refuse the answer, but retire neither of the
+  // two peers.
   if (has_other_id) {
     return refuse(absl::StrCat("the address belonged to node ", peer->node_id(), ", but node ", node_id,
-                               " answers there now"));
+                               " responds there now"));
   }
   if (const Peer* const other = SettledPeerOfPair(); other != nullptr && other->node_id() != node_id) {
-    return refuse(absl::StrCat("node ", node_id, " would be the third of a pair, beside ", other->node_id(),
-                               "; list only two nodes in --peers"));
+    return refuse(absl::StrCat("node ", node_id, " would be the third node of a pair, besides ",
+                               other->node_id(), "; list only two nodes in --peers"));
   }
   return ResolveDuplicate(peer, answer);
 }
@@ -537,7 +550,8 @@ void Membership::NoteForeignSeed(const Peer& peer) {
   group_->output.batch.Put(Space::kMeta, std::string(kForeignSeedKey), foreign_seed_);
 }
 
-// Returns the peer of a pair that no entry of --peers may displace, or null; see KeepOnePeerOfPair.
+// In a pair, returns the identified peer if no other entry of --peers may replace it, because it has answered
+// or is itself in --peers. Otherwise returns null. See KeepOnePeerOfPair.
 const Peer* Membership::SettledPeerOfPair() const {
   if (options_.shape != Shape::kPair) return nullptr;
   const auto peer = std::find_if(peers_.begin(), peers_.end(), IsIdentified);
@@ -547,15 +561,15 @@ const Peer* Membership::SettledPeerOfPair() const {
 // Handles a peer that has identified itself with the node id of another peer. Returns false if this peer must
 // not be used.
 //
-// | this peer                  | the other peer | reaction                                         |
-// | a seed                     | from a record  | retires the other peer                           |
-// | from a record              | a seed         | retires this peer                                |
-// | unidentified, or the later | same process   | retires this peer: two addresses are one member  |
-// | unidentified, or the later | other process  | refuses this peer, and reports the two processes |
-// | identified and the earlier | the same kind  | none: the answer of the other peer decides       |
+// | this peer is                   | the other peer is   | reaction                                    |
+// | from --peers                   | from a record       | retire the other peer                       |
+// | from a record                  | from --peers        | retire this peer                            |
+// | unidentified, or listed later  | the same process    | retire this peer: one member, two addresses |
+// | unidentified, or listed later  | a different process | refuse this peer, and report both           |
+// | identified, and listed earlier | of the same source  | none: the other peer's answer decides       |
 //
-// The other node only accepts the newest link of this process, which may be the link of the retired peer. So
-// the remaining peer opens a new link.
+// The remote node accepts only the newest link from this process, and that may be the link of the retired
+// entry. So this node opens a new link for the entry that remains.
 bool Membership::ResolveDuplicate(Peer* peer, const SyncAnswer& answer) {
   const std::string& node_id = answer.clock.origin.node_id;
   for (Peer& other : peers_) {
@@ -582,23 +596,24 @@ bool Membership::ResolveDuplicate(Peer* peer, const SyncAnswer& answer) {
   return true;
 }
 
-Membership::Claims Membership::ClaimsAbout(const Origin& stored) const {
-  Claims claims;
+Membership::IncarnationEvidence Membership::EvidenceAbout(const Origin& stored) const {
+  IncarnationEvidence evidence;
   for (const Peer& peer : peers_) {
-    claims.is_duplicate |= peer.link().duplicate_since_ms() != 0;
+    evidence.is_duplicate |= peer.link().duplicate_since_ms() != 0;
     if (peer.is_retired()) continue;
-    claims.is_complete &=
+    evidence.is_complete &=
         peer.has_answered() && !peer.IsReportPreliminary() && peer.link().duplicate_since_ms() == 0;
     const VersionVector known = peer.Known();
-    claims.is_superseded |= known.At(stored) > data_->version_vector().At(stored) ||
-                            known.NewestIncarnation(stored.node_id) > stored.incarnation ||
-                            HasUnknownNode(known);
+    evidence.is_superseded |= known.At(stored) > data_->version_vector().At(stored) ||
+                              known.NewestIncarnation(stored.node_id) > stored.incarnation ||
+                              HasUnknownNode(known);
   }
-  return claims;
+  return evidence;
 }
 
-// Whether the vector contains a node that is unknown here. That node may have become a member after the state
-// on this disk was stored, and it may have writes of this node that the disk has lost.
+// Whether the vector contains a node that is unknown here. If this node's disk is an older copy, the unknown
+// node may have become a member since the copy was made, and may have writes of this node that the copy
+// lacks.
 bool Membership::HasUnknownNode(const VersionVector& known) const {
   return std::any_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
     const Origin& origin = entry.first;
@@ -629,15 +644,15 @@ void Membership::Apply(const NamedRecord& named, const Timestamp& timestamp) {
   }
 }
 
-// The records can name two other members: after two concurrent additions, or while a removal is still on its
-// way. The first row that applies decides:
+// The records can name two other members, after two concurrent additions or while a removal has not arrived
+// yet. The first row that applies selects the peer to keep:
 //
-// | the peer that             | stays, because                                                |
-// | has answered this process | it may be in sync                                             |
-// | is in --peers             | the records of a restored store may name a replaced member    |
-// | has the earliest record   | its addition would have barred the later ones, had they known |
+// | the peer that             | is kept, because                                                 |
+// | has answered this process | it may be in sync                                                |
+// | is in --peers             | the records of a restored store may name a replaced member       |
+// | has the earliest record   | a node that had this record would have rejected later additions  |
 //
-// The other records stay, and count again once that peer is removed.
+// The other records remain, and take effect once the kept peer is removed.
 void Membership::KeepOnePeerOfPair() {
   if (options_.shape != Shape::kPair) return;
   if (std::none_of(peers_.begin(), peers_.end(), IsIdentified)) {
@@ -655,17 +670,18 @@ void Membership::KeepOnePeerOfPair() {
       absl::c_min_element(peers_, [&](const Peer& a, const Peer& b) { return rank(a) < rank(b); });
   for (Peer& peer : peers_) {
     if (&peer != &*kept && IsIdentified(peer))
-      Retire(&peer, absl::StrCat("it would be the third node of a pair, beside ", kept->node_id()));
+      Retire(&peer, absl::StrCat("it would be the third node of a pair, besides ", kept->node_id()));
   }
 }
 
-// Makes sure that a member has a peer. An address from --peers takes precedence over the one in the record,
-// because the local operator knows best how to reach the node. The change must survive a crash before
-// anything is sent, because a restarting node asks all members about its incarnation.
+// Makes sure that peers_ has an entry for this member. An address from --peers takes precedence over the
+// address in the record, because the local operator knows best how to reach the node. A new peer must be on
+// stable storage before anything is sent to it, because after a crash this node has to ask every peer that
+// may have its writes whether any of these writes are missing here.
 void Membership::EnsurePeer(const std::string& node_id, const std::string& address) {
   Peer* best = nullptr;
   for (Peer& peer : peers_) {
-    // The node at that seed address will identify itself.
+    // An unidentified entry of --peers has this address. The node there will identify itself.
     if (peer.is_seed() && !peer.is_retired() && peer.node_id().empty() && peer.address() == address) return;
     if (peer.node_id() != node_id || !(peer.is_seed() || peer.address() == address)) continue;
     if (best == nullptr || (peer.is_seed() && !best->is_seed())) best = &peer;
@@ -675,7 +691,9 @@ void Membership::EnsurePeer(const std::string& node_id, const std::string& addre
   for (Peer& peer : peers_) {
     if (peer.node_id() == node_id && !peer.is_retired()) Retire(&peer, "its address has changed");
   }
-  // In a cluster, each member may know a node by another address. In a pair, only the survivor adds it.
+  // In a cluster, each member may know a node by a different address, so the entry from --peers is reused. In
+  // a pair, only the one remaining node can have added the member again, so there is no second view of the
+  // address. A different address then means that the member has moved.
   const bool has_moved = best != nullptr && options_.shape == Shape::kPair && best->address() != address;
   if (best != nullptr && !has_moved) return best->Reinstate();
   peers_.emplace_back(address, node_id);
@@ -705,8 +723,8 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
   MemberRecord record;
   record.address = address;
   if (before != nullptr) {
-    // Includes incarnations that appeared after the removal: the node's new disk has not communicated with
-    // any member yet.
+    // Also bar the incarnations that became known after the removal. They all belong to old disks, because
+    // the node's new disk has not contacted any member yet.
     record.barred_birth = std::max(before->barred_birth, NewestIncarnation(node_id));
   }
   Proposal proposal;
@@ -715,7 +733,8 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
   return proposal;
 }
 
-// An entry of --peers that has never answered counts, too, unless it has the address of the new node.
+// A pair is complete if this node has any peer at an address other than the new node's, even an entry of
+// --peers that has never answered.
 absl::Status Membership::CheckRoomFor(const std::string& address) const {
   if (options_.shape != Shape::kPair) return absl::OkStatus();
   for (const Peer& peer : peers_) {
@@ -748,8 +767,8 @@ absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Rem
   MemberRecord record;
   record.state = MemberState::kRemoved;
   record.address = before != nullptr ? before->address : peer->address();
-  // If no member knows the node, bars its first incarnation, whatever its random half: the node may have run,
-  // and written, alone.
+  // If no member knows an incarnation of the node, bar its first incarnation, whatever the random lower half
+  // of that number is. The node may have run, and accepted writes, without ever reaching a member.
   constexpr uint64_t kAnyFirstIncarnation = uint64_t{1} << 32 | 0xFFFFFFFF;
   const uint64_t newest = NewestIncarnation(node_id);
   record.barred_birth = newest != 0 ? newest : kAnyFirstIncarnation;
@@ -802,10 +821,12 @@ std::vector<Membership::Progress> Membership::ProgressOfAwaited() const {
   return members;
 }
 
-// Visits each origin that may have writes that some member lacks, with the lowest counter of all members. An
-// incarnation is finished if all members have the same writes of it, and if every member knows a newer
-// incarnation of the node, or knows that the node was removed: it then rejects all further writes of the
-// node.
+// Calls `visit` for each unfinished origin, meaning one that may have writes that some member is missing.
+// Passes the lowest counter of that origin among all members.
+//
+// An incarnation is finished if all members have the same writes of it, and every member either knows a newer
+// incarnation of its node or knows that the node was removed. Every member then rejects all further writes of
+// that incarnation.
 template <typename Visit>
 void Membership::VisitUnfinished(const std::vector<Progress>& members, Visit visit) const {
   VersionVector all;
@@ -827,18 +848,19 @@ void Membership::VisitUnfinished(const std::vector<Progress>& members, Visit vis
   }
 }
 
-// A peer is *absent* while it neither answers nor follows this node. The first row that applies decides:
+// A peer is *absent* while it neither answers nor is this primary's joining or in-sync replica. The first row
+// that applies decides whether garbage collection waits for the peer:
 //
-// | case                                      | the peer      | because                                   |
-// | the node has no authority                 | is awaited    | the peer may have extended what expires   |
-// | the peer is not absent                    | is awaited    | each collection would need a further copy |
-// | the peer is given up                      | stays so      | it needs a full Sync anyway               |
-// | lacks room, and absent for `absence_ms`   | is given up   |                                           |
-// | otherwise                                 | is awaited    |                                           |
+// | case                                        | waits | because                                          |
+// | this node has Authority::kNone              | yes   | the peer may have extended an expiry             |
+// | the peer is not absent                      | yes   | otherwise it would need repeated full Syncs      |
+// | this node has already stopped waiting       | no    | the peer needs a full Sync anyway                |
+// | lacks_room, and absent for `absence_ms`     | no    | this node must free disk space                   |
+// | otherwise                                   | yes   |                                                  |
 //
 // An absence begins when this node notices it, so that a pause of this node does not count.
 bool Membership::ReviewAbsences(Authority authority, bool lacks_room) {
-  // During a pause of this node, the answers of its peers wait unread.
+  // A pause of this node does not count as absence, because the peers' answers wait unread during the pause.
   const uint64_t step_ms = group_->now_ms - std::exchange(reviewed_ms_, group_->now_ms);
   const uint64_t paused_ms = step_ms - std::min(step_ms, options_.answer_fresh_ms);
   bool waits_again = false;
@@ -854,11 +876,11 @@ bool Membership::ReviewAbsences(Authority authority, bool lacks_room) {
     peer.set_given_up(gives_up);
     waits_again |= !gives_up;
     if (gives_up) {
-      group_->Warn(absl::StrCat("stops waiting for ", peer.name(),
-                                ", which is absent, and drops the tombstones and expired values that it has "
-                                "kept for it; that member will need a full Sync when it returns"));
+      group_->Warn(absl::StrCat("no longer waiting for ", peer.name(),
+                                ", which is absent; dropping the tombstones and expired values that were "
+                                "kept for that member, which will need a full Sync when it returns"));
     } else if (!peer.is_retired()) {
-      group_->Note(absl::StrCat("waits for ", peer.name(), " again before it cleans up"));
+      group_->Note(absl::StrCat("garbage collection waits for ", peer.name(), " again"));
     }
   }
   return waits_again;
@@ -911,7 +933,7 @@ std::vector<StabilityBlocker> Membership::StabilityBlockers() const {
   const std::vector<Progress> members = ProgressOfAwaited();
   for (const Progress& member : members) {
     if (!member.answered)
-      blockers.push_back({member.node_id, member.address, "has not answered since this node started"});
+      blockers.push_back({member.node_id, member.address, "has not responded since this node started"});
     else if (member.durable->empty())
       blockers.push_back({member.node_id, member.address, "has no durable data yet"});
   }
@@ -919,7 +941,8 @@ std::vector<StabilityBlocker> Membership::StabilityBlockers() const {
   if (!blockers.empty() || members.size() == 1 || stable >= data_->state().max_write) return blockers;
   VisitUnfinished(members, [&](const Origin& origin, uint64_t least) {
     if (least != stable) return;
-    // If all members are equal, only the origin itself can raise its counter.
+    // If all members have the same counter for this origin, only the origin itself can raise it, so only the
+    // origin is reported as a blocker.
     const bool all_alike = std::all_of(members.begin(), members.end(), [&](const Progress& member) {
       return member.durable->At(origin) == least;
     });

@@ -1,8 +1,13 @@
-// The members of a cluster or pair: how they are reached, which process speaks for each one, and what they
-// have.
+// Tracks the members of a cluster or pair: their addresses, which process is each member, and which writes
+// each member has.
 //
-// Members come from --peers, which contains addresses, and from membership records, which name nodes and
-// replicate like all other data. A peer is a member other than this node.
+// Members come from two sources: --peers, which lists addresses (*seeds*), and membership records, which name
+// nodes and replicate like all other data. A *peer* is a member other than this node. A peer is *identified*
+// once its node id is known.
+//
+// Garbage collection normally waits for all members. A node that runs short of disk space *gives up* an
+// absent member, which means that it stops waiting for that member; see ReviewAbsences. The member keeps its
+// membership, but may need a full Sync when it returns.
 //
 // A node of a pair has at most one identified peer, whatever --peers and the records say.
 //
@@ -35,32 +40,38 @@ struct NamedRecord {
   std::string node_id;
   MemberRecord record;
 };
-// Returns nothing unless it is a valid membership record.
+// Decodes a membership record. Returns nullopt if the key and version are not a valid one.
 std::optional<NamedRecord> ReadMemberRecord(const std::string& key, const Version& version);
-// Merges two records of a node if the winner was written without knowledge of the loser: adding a node again
-// must bar at least the incarnations that its removal barred. Returns nothing if the winner is correct.
+// Merges two concurrent membership records of one node. A removal bars the node's old data directories from
+// the cluster, and the winning record must bar at least those that the losing record barred. Returns the
+// corrected record, or nullopt if the winner is already correct.
 std::optional<std::string> CorrectedMemberRecord(absl::string_view winner, absl::string_view loser);
-// Whether a data directory that was created in this incarnation (0: empty) is barred from the cluster.
+// Whether the record bars a data directory from the cluster, because the directory is older than the node's
+// removal. `birth`: the incarnation in which the directory was created, or 0 if it is empty.
 bool IsBarred(const MemberRecord& record, uint64_t birth);
 
-// For people. who: "this node" or "the peer". needed_bytes: as SyncMessage::needed_memory_bytes.
+// Returns a message for operators about a node with too little memory. `who`: "this node" or "the peer".
+// `needed_bytes`: see SyncMessage::needed_memory_bytes.
 std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes);
 
-// Whether to remove a member that is responding.
+// Whether a member may be removed only if it does not respond (kIfAway), or in any case (kForced).
 enum class Removal { kIfAway, kForced };
 
-// How far a node may clean up without its peers; docs/internals/protocol.md has the rules for absent members.
+// How far a node may remove expired values and tombstones without its peers. docs/internals/protocol.md has
+// the rules for absent members.
 enum class Authority {
-  kNone,    // It may be cut off from a peer that serves in its place, so it always waits.
-  kShared,  // Its peers may serve, too. It gives up the absent ones if it lacks room.
-  kSole,    // No peer can acknowledge a write. So it also removes expired values at once.
+  // The node may be partitioned from a peer that serves in its place, so it always waits for its peers.
+  kNone,
+  kShared,  // The node's peers may be serving, too. It stops waiting for absent peers if it lacks disk space.
+  // No peer can acknowledge a write. As kShared, but the node also removes expired values immediately.
+  kSole,
 };
 
 // A member that delays the collection of tombstones.
 struct StabilityBlocker {
   std::string node_id;  // Empty until the member has identified itself.
   std::string address;  // Empty: this node.
-  std::string detail;   // "has A.1 up to 15 only", for people.
+  std::string detail;   // "has A.1 up to 15 only", for operators.
 };
 
 class Membership {
@@ -68,10 +79,11 @@ class Membership {
   // All arguments must outlive this object.
   Membership(const ReplicatorOptions& options, const LocalState* own, const DataSet* data, Group* group);
 
-  // Reads the node ids and the memory of the peers, as known before the restart.
+  // Loads the peers' node ids and memory limits, as they were known before the restart.
   absl::Status Load(const Store& store);
 
-  // Only grows; a peer keeps its index as long as the process runs. Retired peers are not members.
+  // The list only grows, so a peer keeps its index as long as the process runs. Retired peers stay in the
+  // list, but are not members.
   const std::vector<Peer>& peers() const { return peers_; }
   // For Sender, which drives the link of each peer. REQUIRES: index < peers().size().
   Peer* mutable_peer(PeerIndex index);
@@ -84,60 +96,70 @@ class Membership {
   bool HasEverHadPeer() const;
   // Whether the peer is connected, and has recently answered or confirmed a frame.
   bool IsAnswering(const Peer& peer) const;
-  // Whether this node has the lowest id of all responding members, and so does the work for all of them.
+  // Whether this node has the lowest id of all responding members. That member does the tasks that only one
+  // node should do, such as trimming the ledger.
   bool IsFirstResponding() const;
 
-  // Returns the smallest --memory-bytes-max of this node and of all members that have ever reported theirs.
+  // Returns the smallest --memory-bytes-max of this node and of all members that have ever reported their
+  // limit.
   std::optional<uint64_t> SmallestMemoryBytes() const;
-  // Updates Peer::memory_problem, and logs a new one. REQUIRES: CheckSender has accepted the message.
+  // Notes whether the sender holds back a write because this node has too little memory: updates
+  // Peer::memory_problem, and logs a new problem. REQUIRES: CheckSender has accepted the message.
   void NoteNeededMemory(const SyncMessage& message);
 
-  // Validates the sender of a message: whether it is a member, and in which incarnation.
+  // Checks that the sender of a message is a member of this cluster, and not an outdated incarnation or a
+  // copy of one.
   Refusal CheckSender(const SyncMessage& message) const;
-  // Takes note of a request or heartbeat that this node cannot read, if the sender is a member. This node
-  // then refuses all messages of that process for a while, so that the process learns of it, too.
+  // Records that a member has sent a message or heartbeat that this release cannot read. This node then
+  // refuses all messages of that process for a while, so that the sender also learns of the incompatibility.
   void NoteUnreadable(const ProcessId& sender, const Dialect& dialect);
-  // Logs each rejected process once, if the rejection persists. Call it for accepted messages, too.
+  // Logs each rejected process once, if the rejection persists. Call it for accepted messages, too, because
+  // an accepted message ends the rejection.
   void LogRejectedProcess(const SyncMessage& message, Refusal refusal);
-  // Drops the entry of --peers that names this node, after a member has reached it at that address. It may be
-  // unable to reach itself there, since a host name often resolves to an address that it does not listen on.
+  // Drops the entry of --peers that names this node itself, after a member has reached this node at that
+  // address. The node cannot always find that out by connecting to itself, because its host name often
+  // resolves locally to an address on which it does not listen.
   void DropOwnEntry(const std::string& address);
 
-  // Updates what is known about a peer. Returns false, and refuses the peer, if another node answers there.
+  // Updates what is known about a peer from its answer. Returns false if the answer must be ignored, for
+  // example because a different node answers at that address; the peer is then refused.
   bool AcceptAnswer(PeerIndex index, const SyncAnswer& answer);
   // Rejects the peer until a later answer is acceptable. REQUIRES: its link is up.
   void Refuse(Peer* peer, std::string why);
 
-  // What the peers' answers say about the node's stored incarnation.
-  struct Claims {
+  // What the peers' answers reveal about the incarnation that this node's store last used.
+  struct IncarnationEvidence {
     bool is_complete = true;     // Every peer has given its final answer.
-    bool is_superseded = false;  // This node may lack writes of the incarnation.
+    bool is_superseded = false;  // This node may be missing writes of that incarnation.
     bool is_duplicate = false;   // Another process has the same node id.
   };
-  Claims ClaimsAbout(const Origin& stored) const;
-  // Whether the peer's report shows that this node has to be filled: the peer has writes of a disk that this
-  // node has lost, or it has data in its first answer while this node has none.
+  IncarnationEvidence EvidenceAbout(const Origin& stored) const;
+  // Whether the peer's report shows that this node needs an initial sync. That is the case if the peer has
+  // writes that this node made on a disk that has since been lost, or if the peer has data in its first
+  // answer while this node has none.
   bool ShowsMissingData(const Peer& peer, bool is_first_answer) const;
-  // Whether filling is over: this node has been sent the data of every node that a peer has reported.
+  // Whether the initial sync is complete: this node has received data of every node that appears in the
+  // version vector of a peer.
   bool HasDataOfAllNodes() const;
   // Whether a member can still complete a Sync of which this node has merged only a part.
   bool CanCompletePartiallySynced() const;
-  // Whether a peer denies that this node is a member, and no peer that knows that one accepts it. Two new
-  // nodes that list each other accept each other, but that makes neither a member.
+  // Whether this node is outside the cluster: some peer denies that this node is a member, and none of the
+  // peers that know the denying peer accepts this node. Acceptance by any other peer does not count, because
+  // two new nodes that list each other accept each other without being members.
   bool IsOutsider() const;
-  // Whether the node has peers, and each one accepts it and has answered with this cluster id.
+  // Whether the node has peers, and every peer accepts it and has answered with this cluster id.
   bool AllShare(const ClusterId& id) const;
-  // Whether the store has been put among the hosts of another cluster: a node with a foreign id or another
-  // shape has answered at an address of --peers, also before a restart, and this store has never met a member
-  // at any of them. A store that has met one treats a foreign node like an absent member, so a reused address
-  // does not stop it.
+  // Whether this store has been put on a host of another cluster. That is assumed if a node with a different
+  // cluster id or mode has answered at an address of --peers, possibly before a restart, and this store has
+  // never met a member at any of those addresses. A store that has met a member treats a foreign node like an
+  // absent member, so the store keeps serving if another cluster reuses a member's address.
   bool IsInForeignCluster() const;
-  // Whether this store must keep its provisional id, although the answer has a final one. Suppose that a node
-  // has run alone, and that its disk now replaces that of a member with the same node id. Its writes are
-  // foreign.
+  // Whether this store must keep its provisional cluster id, although the answer has a final one. Suppose
+  // that a node has run on its own, and that its disk now replaces the disk of a member with the same node
+  // id. The writes on that disk do not belong to this cluster, and must not reach the other members.
   bool IsOutsiderTo(const SyncAnswer& answer) const;
-  // Returns the wall clock in microseconds since 1970, but at most a minute more than any peer's. So
-  // one wrong wall clock cannot push the counters of a cluster years ahead.
+  // Returns the wall clock in microseconds since 1970, limited to one minute ahead of the latest wall clock
+  // of any peer. So one wrong wall clock cannot push the hybrid counters of a cluster years ahead.
   uint64_t PlausibleUnixUs() const;
   // Returns the newest incarnation of the node that any member has reported; 0: none.
   uint64_t NewestIncarnation(const std::string& node_id) const;
@@ -145,45 +167,52 @@ class Membership {
   // Membership records, by node id.
   struct RecordedMember {
     MemberRecord record;
-    Timestamp timestamp;  // Of the record's version.
+    Timestamp timestamp;  // The timestamp of the record's version.
   };
   const std::map<std::string, RecordedMember>& records() const { return records_; }
-  const MemberRecord* RecordOf(const std::string& node_id) const;
-  bool IsRemoved(const std::string& node_id) const;  // Or null.
+  const MemberRecord* RecordOf(const std::string& node_id) const;  // Null if there is none.
+  bool IsRemoved(const std::string& node_id) const;
   // Adds or retires the peer that a new or changed record describes.
   void Apply(const NamedRecord& named, const Timestamp& timestamp);
-  // In a pair, retires all identified peers but one. Call it after a series of Apply.
+  // In a pair, retires all identified peers except one. Call it after a series of Apply calls.
   void KeepOnePeerOfPair();
 
-  // Plan a change, to be proposed in the same group or soon after. ALREADY_EXISTS (MEMBER_EXISTS): the node
-  // is a member, or another member has the address. Errors of CheckRoomFor.
+  // Returns the proposal that adds a member. The caller should propose it in the same group or soon after.
+  // Fails with ALREADY_EXISTS (MEMBER_EXISTS) if the node is already a member or another member has the
+  // address, and with the errors of CheckRoomFor.
   absl::StatusOr<Proposal> PlanAddition(const std::string& node_id, const std::string& address) const;
   // FAILED_PRECONDITION (SHAPE_MISMATCH) if a node at this address would be the third of a pair.
   absl::Status CheckRoomFor(const std::string& address) const;
-  // Without operations if the node is already removed. NOT_FOUND (MEMBER_UNKNOWN), INVALID_ARGUMENT
-  // (MEMBER_IS_SELF), FAILED_PRECONDITION (MEMBER_IS_LIVE).
+  // Returns the proposal that removes a member. It has no operations if the node is already removed. Fails
+  // with NOT_FOUND (MEMBER_UNKNOWN), INVALID_ARGUMENT (MEMBER_IS_SELF) or FAILED_PRECONDITION
+  // (MEMBER_IS_LIVE).
   absl::StatusOr<Proposal> PlanRemoval(const std::string& node_id, Removal removal) const;
-  // Adds the records of all identified peers that have none.
+  // Adds a membership record to the proposal for each identified peer that has none yet.
   void AddMissingRecords(Proposal* proposal) const;
-  // Extends a removal to the newest incarnation that this node knows. The member that wrote the removal may
-  // not have known that incarnation, and its writes must not return either.
+  // If the record is a removal, and this node knows a newer incarnation of the removed node than the record
+  // bars, returns a record that bars that incarnation, too. The member that wrote the removal may not have
+  // known that incarnation, but the data of that incarnation must not return either.
   std::optional<MemberRecord> ExtendRemoval(NamedRecord named) const;
 
-  // Returns how many members have the write on stable storage, counting this node as of the next output.
+  // Returns how many members have the write on stable storage. This node counts if the write will be durable
+  // here by the time the current group's output is sent.
   size_t CountHolders(const Timestamp& version) const;
-  // Whether another member may cover this node's GC watermark.
+  // Whether another member may have all writes up to this node's GC watermark, and so could complete an
+  // interrupted full Sync.
   bool OthersMayKnowMore() const;
-  // Returns the counter up to which all writes are on stable storage at every member. 0 until every member
-  // has answered.
+  // Returns the *stable counter*: all writes up to it are on stable storage on every member. 0 until every
+  // member has answered.
   uint64_t Stable() const;
-  // The same without the members that are given up.
+  // Like Stable, but ignores the absent members for which this node has stopped waiting.
   uint64_t StableAmongAwaited() const;
-  // Gives up absent peers, or waits for them again. Returns whether it waits for one again. Call it in each
-  // group before the clean-up.
+  // Decides for each absent peer whether garbage collection still waits for it. `lacks_room`: the node is
+  // short of disk space, or has too many tombstones. Returns whether the node has started to wait for some
+  // peer again. Call it in each group, before garbage collection.
   bool ReviewAbsences(Authority authority, bool lacks_room);
   bool HasGivenUpAny() const;
-  // Whether a counter may fold the part that ends with this write: its incarnation is finished, all members
-  // have the write, and no member has writes of other past incarnations that this node lacks.
+  // Whether a counter value may fold one incarnation's part, which ends with the write `last`, into its total
+  // (increments.h). Folding requires that the incarnation can write no more, that all members have the write,
+  // and that no member has writes of other past incarnations that this node is missing.
   bool MayFold(const Timestamp& last) const;
   // Returns the members that keep StableAmongAwaited() below the latest known write, with the reason.
   std::vector<StabilityBlocker> StabilityBlockers() const;
@@ -225,15 +254,17 @@ class Membership {
   const DataSet* const data_;
   Group* const group_;
   std::vector<Peer> peers_;
-  // The node was filling before its restart, and has forgotten what its peers had reported.
+  // The node restarted during its initial sync, and so has forgotten what its peers had reported.
   bool was_filling_ = false;
   uint64_t reviewed_ms_ = 0;  // The latest ReviewAbsences.
-  bool has_moved_ = false;    // The store has writes from a time with other --peers.
-  std::string
-      foreign_seed_;  // An address of --peers at which only a foreign node has answered. Usually empty.
-  std::map<std::string, uint64_t> memory_bytes_;           // By node id: the latest report, which is stored.
-  std::map<std::string, RecordedMember> records_;          // By node id.
-  std::map<ProcessId, std::optional<uint64_t>> rejected_;  // Since when; unset once that has been logged.
+  bool has_moved_ = false;    // The store has writes from a time when --peers was different.
+  // An address of --peers at which only another cluster has answered. Usually empty.
+  std::string foreign_seed_;
+  // Each peer's --memory-bytes-max, by node id. Also stored on disk.
+  std::map<std::string, uint64_t> memory_bytes_;
+  std::map<std::string, RecordedMember> records_;  // By node id.
+  // Since when each process is rejected. Unset once that has been logged.
+  std::map<ProcessId, std::optional<uint64_t>> rejected_;
 };
 
 }  // namespace lamppost::kv

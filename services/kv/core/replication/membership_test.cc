@@ -56,7 +56,8 @@ TEST_F(MembershipTest, KeepsMembersWhoseNamesAreSwappedForAWhile) {
   EXPECT_TRUE(Answer(2, AnswerOf("D", {})));
 }
 
-// The node's own entry in --peers has no id after each start, and its name can still lead to an old address.
+// After each start, the node's own entry in --peers is unidentified, and its host name may still resolve to
+// an old address that another member now has.
 TEST_F(MembershipTest, UnknownAddressDoesNotTakeTheIdOfAKnownMember) {
   ASSERT_TRUE(Answer(1, AnswerOf("C", {})));
   EXPECT_FALSE(Answer(0, AnswerOf("C", {})));

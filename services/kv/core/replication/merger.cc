@@ -17,7 +17,8 @@ namespace {
 // The number of keys that one message of a full Sync may delete. If there are more, the sender repeats the
 // message for the rest.
 constexpr size_t kDropsMax = 10000;
-// The ledger keeps dropped elements in memory until the end of the group, so a large one counts as several.
+// The ledger keeps dropped elements in memory until the end of the group. To limit that memory, a dropped
+// element counts towards kDropsMax as one more key for every kBytesForADrop bytes of its value.
 constexpr size_t kBytesForADrop = 4096;
 
 Arrival::Way WayOf(const SyncMessage& message) {
@@ -40,7 +41,7 @@ Refusal Merger::Merge(const SyncMessage& message, Condition others_may_know_more
   if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
   collector_->NoteWrites(EntriesOf(message).size());
   PrefetchUncovered(message);
-  // Reads everything first, so that a damaged record does not leave half of a batch.
+  // Read all affected records first, so that a corrupt record cannot leave half of a batch applied.
   for (const auto& [key, version] : EntriesOf(message)) {
     if (data_->version_vector().Covers(version.timestamp)) continue;
     if (absl::Status status = table_->PrepareApply(key, version); !status.ok())
@@ -48,7 +49,8 @@ Refusal Merger::Merge(const SyncMessage& message, Condition others_may_know_more
   }
   const Arrival arrival = ArrivalOf(message, group_->unix_ms);
   for (const KeyedVersion& entry : EntriesOf(message)) {
-    // The version is already here, or was replaced or deleted, and its tombstone collected.
+    // A covered version is already stored, or it has been overwritten, or it was deleted and its tombstone
+    // collected.
     if (data_->version_vector().Covers(entry.version.timestamp)) continue;
     if (Refusal refusal = MergeEntry(entry, message, arrival, on_loss); refusal != Refusal::kNone)
       return refusal;
@@ -57,7 +59,7 @@ Refusal Merger::Merge(const SyncMessage& message, Condition others_may_know_more
 }
 
 Refusal Merger::CannotMerge(const std::string& key, const absl::Status& why) {
-  group_->Note(absl::StrCat("cannot merge key ", key, ": ", why.message()));
+  group_->Note("cannot merge a key", {{"key", std::string(key)}, {"error", std::string(why.message())}});
   return Refusal::kStorage;
 }
 
@@ -70,17 +72,21 @@ void Merger::PrefetchUncovered(const SyncMessage& message) {
   message.IsCatchUp() ? table_->Prefetch(keys) : table_->PrefetchForWrite(keys);
 }
 
-// Whether the sender of a full Sync needs one from this node, too.
+// Whether the message belongs to a full Sync whose sender is missing deletions whose tombstones this node has
+// already collected. The sender then needs a full Sync from this node, too.
 bool Merger::LacksCollectedTombstones(const SyncMessage& message) const {
   return message.full && !data_->CappedGcWatermark().IsCoveredBy(message.to);
 }
 
-// Entries beyond the message's `to` belong to an unfinished Sync. If the sender does not know all tombstones
-// that were collected here, these entries may include deleted keys. They cannot be skipped, because they may
-// have replaced entries that `to` covers. So the sender has to retry later.
+// Whether merging the message could bring back deleted keys, so that the sender has to retry later.
 //
-// Suppose that two nodes have given each other up, and that both have such entries of a third one. Each would
-// wait for the other one for ever. So neither waits.
+// Entries that the message's `to` does not cover came to the sender in an unfinished Sync. If the sender has
+// not seen all tombstones that were collected here, these entries may include deleted keys. The entries
+// cannot simply be skipped, because they may have overwritten versions that `to` covers. This node would then
+// cover those versions without having them or their replacements.
+//
+// There is one exception. Suppose that two nodes have stopped waiting for each other, and that both have such
+// entries from a third node. Each would refuse the other's full Sync forever, so neither refuses.
 bool Merger::MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const {
   if (message.repair_buckets != 0 || data_->gc_watermark().IsCoveredBy(message.to)) return false;
   if (LacksCollectedTombstones(message) && !message.gc_watermark.IsCoveredBy(data_->version_vector()))
@@ -89,21 +95,22 @@ bool Merger::MayRestoreDeletedKeys(const SyncMessage& message, Condition others_
   const bool exceeds_to = std::any_of(entries.begin(), entries.end(), [&](const KeyedVersion& entry) {
     return !message.to.Covers(entry.version.timestamp);
   });
-  // The part of the GC watermark above the version vector does not count if no other member can send the
-  // missing data.
+  // If no other member can send the missing data, ignore the part of the GC watermark that is above this
+  // node's own version vector.
   return exceeds_to && (others_may_know_more() || !data_->CappedGcWatermark().IsCoveredBy(message.to));
 }
 
-// Returns the present version of a system key, if there is one.
+// Returns the current version if `key` is a system key and has one.
 std::optional<Version> Merger::RecordAt(const std::string& key) {
   if (!IsSystemKey(key)) return std::nullopt;
   const absl::StatusOr<const Version*> present = table_->Find(key);
   return present.ok() && *present != nullptr ? std::make_optional(**present) : std::nullopt;
 }
 
-// Whether the entry may amend a key that was deleted here. Only an old disk, a new member or one that was
-// given up writes without knowing every tombstone that this node has collected (horizon.h). The sender of a
-// full Sync has already merged its versions with the tombstones that it covers.
+// Whether the entry may amend a key that was deleted here and whose tombstone is already collected. That can
+// happen only if its writer had not seen that tombstone: a node with an old disk, a new member, or a member
+// for which this node stopped waiting (horizon.h). The result is false for a full Sync whose sender covers
+// the collected tombstones, because that sender has already applied these deletions to its versions.
 bool Merger::MayAmendCollectedKey(const KeyedVersion& entry, const SyncMessage& message) {
   const Version& version = entry.version;
   if (version.amendments.empty() || version.IsTombstone() || IsSystemKey(entry.key)) return false;
@@ -114,9 +121,11 @@ bool Merger::MayAmendCollectedKey(const KeyedVersion& entry, const SyncMessage& 
   return held.ok() && !*held && !GcWatermarkFor(entry.key, data_->state()).IsCoveredBy(RaisedBy(version, {}));
 }
 
-// Returns whether the entry is merged after the message. An element always is, because the ledger judges its
-// loss by the merged header. rival: the present version if it is concurrent, or null. If a message has
-// several versions of a key, each one includes the previous one, so only the last one is merged.
+// Records the entry and `rival` as Siblings if they need more than last-writer-wins, and returns whether they
+// were recorded. `rival` is the key's current version if that is concurrent with the entry, otherwise null.
+// Concurrent versions of an element always become siblings, because the ledger can judge their conflict only
+// after the collection's header has been merged, too. If a message has several versions of one key, each
+// version includes the changes of the previous version, so only the last version is kept.
 bool Merger::AddSibling(const KeyedVersion& entry, const Version* rival) {
   const Version& version = entry.version;
   if (const auto it = siblings_.find(entry.key); it != siblings_.end()) {
@@ -130,8 +139,8 @@ bool Merger::AddSibling(const KeyedVersion& entry, const Version* rival) {
   return true;
 }
 
-// Merges one entry. It counts as partially synced unless the version vector covers it now or at the end of
-// this message.
+// Merges one entry. The entry counts as partially synced unless the version vector covers it now or at the
+// end of this message.
 Refusal Merger::MergeEntry(const KeyedVersion& entry, const SyncMessage& message, const Arrival& arrival,
                            OnLoss on_loss) {
   const Version& version = entry.version;
@@ -154,7 +163,8 @@ Refusal Merger::MergeEntry(const KeyedVersion& entry, const SyncMessage& message
   return Refusal::kNone;
 }
 
-// All versions of an event have the same timestamp and request id.
+// Records the version's timestamp and request id. All versions of one event share both, so the work is
+// usually needed only for the event's first version.
 void Merger::NoteReceived(const Version& version) {
   if (version.timestamp == last_received_ && (version.amendments.empty() || version.request.id.empty()))
     return;
@@ -164,8 +174,8 @@ void Merger::NoteReceived(const Version& version) {
   data_->requests()->Record({version.request, version.timestamp, SumAfter(version)}, &group_->output.batch);
 }
 
-// Ignores a repair whose sender did not know all tombstones that were collected here: a delayed repair could
-// restore deleted keys.
+// Ignores a repair whose sender's version vector did not cover all tombstones that were collected here: a
+// delayed repair could restore deleted keys.
 Refusal Merger::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
   if (!data_->gc_watermark().IsCoveredBy(message.from)) return Refusal::kNone;
   uint64_t changed = 0;
@@ -178,7 +188,8 @@ Refusal Merger::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
     const absl::StatusOr<bool> repaired =
         table_->Repair(entry.key, version, ArrivalOf(message, group_->unix_ms));
     if (!repaired.ok()) {
-      group_->Note(absl::StrCat("cannot repair key ", entry.key, ": ", repaired.status().message()));
+      group_->Note("cannot repair a key",
+                   {{"key", std::string(entry.key)}, {"error", std::string(repaired.status().message())}});
       return Refusal::kStorage;
     }
     if (record) on_loss(entry.key, *repaired ? version : *record, *repaired ? *record : version);
@@ -189,25 +200,26 @@ Refusal Merger::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
     if (version.IsTombstone()) collector_->NoteTombstone(version.timestamp.counter);
   }
   if (changed > 0)
-    group_->Note(absl::StrCat("repairs ", changed, changed == 1 ? " key" : " keys", " with data from ",
+    group_->Note(absl::StrCat("repaired ", changed, changed == 1 ? " key" : " keys", " with data from ",
                               message.clock.origin.node_id));
   return Refusal::kNone;
 }
 
 Refusal Merger::MergeFull(const SyncMessage& message, Values values, OnLoss on_loss) {
   const auto failed = [&](const absl::Status& status) {
-    group_->Note(absl::StrCat("cannot apply a full Sync: ", status.message()));
+    group_->Note("cannot apply a full Sync", {{"error", std::string(status.message())}});
     return Refusal::kStorage;
   };
-  // Adopts the watermark with the first chunk. From now on, a covered version that is missing here may have
-  // been deleted.
+  // Adopt the sender's GC watermark with the first chunk already, because from now on keys may be dropped
+  // here without leaving a tombstone.
   data_->RaiseGcWatermarks(message.gc_watermark, message.key_gc_watermark);
   const absl::StatusOr<size_t> dropped = DropUnsent(message);
   if (!dropped.ok()) return failed(dropped.status());
   if (*dropped > kDropsMax) return Refusal::kBusy;
   const Arrival arrival = ArrivalOf(message, group_->unix_ms);
   for (const KeyedVersion& entry : EntriesOf(message)) {
-    // The ledger needs its EndedWrites before the elements go.
+    // Even while values are skipped, store the EndedWrites records, which the ledger needs before it can
+    // record dropped elements.
     if (values == Values::kSkipped && entry.version.value && !IsEndedWritesKey(entry.key)) continue;
     const absl::StatusOr<bool> replaced = ReplaceUnsent(entry, message.to);
     if (!replaced.ok()) return failed(replaced.status());
@@ -219,9 +231,10 @@ Refusal Merger::MergeFull(const SyncMessage& message, Values values, OnLoss on_l
   return Refusal::kNone;
 }
 
-// The sender has no version of a key that this node has amended. With an old disk, or while it was given up,
-// this node may have amended a base that was deleted in the meantime, so its version is merged with the
-// collected tombstone.
+// Handles a key that this node has amended, and of which the sender of a full Sync has no version. If this
+// node has an old disk, or the sender had stopped waiting for this node, the key may have been deleted and
+// its tombstone collected in the meantime. So the local version and a substitute for that tombstone
+// (CollectedTombstone) become Siblings.
 void Merger::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message) {
   const absl::StatusOr<const Version*> held = table_->Find(key);
   if (!held.ok() || *held == nullptr || (*held)->amendments.empty() || (*held)->IsTombstone()) return;
@@ -229,9 +242,10 @@ void Merger::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& 
   siblings_.emplace(key, Siblings{**held, CollectedTombstone(node_->me(), message.to)});
 }
 
-// Deletes keys in the message's range that `to` covers and that were not sent: they were deleted, and the
-// sender has collected their tombstones. Returns their number, which is above kDropsMax if the message must
-// be repeated.
+// Deletes each key in the message's range that the message does not contain, although `to` covers the key's
+// local version. The sender had received that version and now has no version of the key, so the key was
+// deleted and its tombstone collected. Returns the number of deleted keys. A number above kDropsMax means
+// that the sender must repeat the message.
 absl::StatusOr<size_t> Merger::DropUnsent(const SyncMessage& message) {
   if (table_->IsBeyondAllKeys(message.full->start)) return 0;
   PrefetchUncovered(message);
@@ -247,7 +261,8 @@ absl::StatusOr<size_t> Merger::DropUnsent(const SyncMessage& message) {
     const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(key);
     if (!held.ok()) return held.status();
     if (!*held || !message.to.Covers(**held)) return absl::OkStatus();
-    // The sender may have swept the element before it knew that the ledger has to keep it.
+    // Show the element to the ledger first. The sender may have dropped the element before learning that the
+    // element lost a conflict and needs a ledger entry.
     if (const Version* const element = IsElementKey(key) ? table_->Find(key).value_or(nullptr) : nullptr) {
       table_->NoteSwept(key, *element);
       if (element->value) dropped += element->value->bytes.size() / kBytesForADrop;
@@ -277,13 +292,13 @@ absl::StatusOr<size_t> Merger::DropUnsent(const SyncMessage& message) {
   return dropped;
 }
 
-// Removes the present version of a key if the one in a full Sync must replace it, although MergeVersions
-// would not. Returns whether a version was removed.
+// Removes the key's local version if the entry from a full Sync must replace it although MergeVersions would
+// keep the local one. Returns whether a version was removed.
 //
-// | the present version    | removed | why                                                  |
-// | is lower or the same   | no      | the merge handles it                                 |
-// | is not covered by `to` | no      | the sender does not know it yet                      |
-// | is higher              | yes     | it was deleted, and its tombstone has been collected |
+// | the local version          | removed | why                                                  |
+// | is not above the entry     | no      | the ordinary merge handles it                        |
+// | is not covered by `to`     | no      | the sender has not received the local version yet    |
+// | is above the entry         | yes     | the sender no longer has it, so it was deleted       |
 absl::StatusOr<bool> Merger::ReplaceUnsent(const KeyedVersion& entry, const VersionVector& to) {
   const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(entry.key);
   if (!held.ok()) return held.status();

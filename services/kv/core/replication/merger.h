@@ -1,5 +1,7 @@
-// Merges existing versions into the data set: those of pushes, catch-ups, full Syncs and repairs, and those
-// that an undo puts back.
+// Merges versions that already have a timestamp into the data set: those from pushes, catch-ups, full Syncs
+// and repairs, and those that a rollback restores. To *merge* a version means to compare it with the key's
+// stored version, and to keep the winner. Merger never writes a new version. Where the contents of two
+// versions have to be combined, Reconciler writes the combined version; see Siblings.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_MERGER_H_
@@ -41,30 +43,37 @@ class Merger {
         node_(node),
         group_(group) {}
 
-  // Merges the entries of a valid message, without raising the version vector. others_may_know_more: whether
-  // another member may cover the GC watermark. on_loss: called for each version that loses to another one, if
-  // the two are concurrent or belong to a system key. kBusy: the sender must repeat the message later.
-  // kStorage: a version is unreadable. REQUIRES: TakeSiblings was called after the previous message.
+  // Merges the entries of a valid message, without raising the version vector.
+  // - `others_may_know_more`: see Membership::OthersMayKnowMore.
+  // - `on_loss` is called for each version that loses to another one, if the two are concurrent or belong to
+  //   a system key.
+  //
+  // Returns kBusy if the sender must repeat the message later, and kStorage if a stored version is
+  // unreadable. REQUIRES: TakeSiblings was called after the previous message.
   Refusal Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss);
-  // As Merge for a chunk of a full Sync, but stores none of its values.
+  // Like Merge for a chunk of a full Sync, but applies only its deletions and skips its values; see
+  // Exchange::MayPrune.
   Refusal Prune(const SyncMessage& message, OnLoss on_loss) {
     return MergeFull(message, Values::kSkipped, on_loss);
   }
-  // Two concurrent versions of a key, with amendments.
+  // Two concurrent versions of one key for which last-writer-wins is not enough, because they have amendments
+  // (such as increments) or belong to an element of a collection.
   struct Siblings {
     Version held;
     Version received;
   };
-  // Returns the siblings of the last message by key. Merge has only kept the one with the higher timestamp,
-  // and has not called on_loss. Write the result of MergeAmendments or MergeElements before any other write
-  // or message.
+  // Returns the siblings that the last message has produced, by key. For these, Merge has only stored the
+  // version with the higher timestamp, and has not called on_loss. The caller must combine each pair with
+  // MergeAmendments or MergeElements, and write the result before any other write or message.
   std::map<std::string, Siblings> TakeSiblings() { return std::exchange(siblings_, {}); }
 
-  // As UndoLog::TakeStep. Also reads the key, so that Restore cannot fail in this group.
+  // Like UndoLog::TakeStep, but also reads the step's key, so that Restore cannot fail in this group.
   absl::StatusOr<UndoLog::Step> TakeUndoStep();
-  // Puts an earlier version, or none, in the place of the present one. REQUIRES: it is that of a step.
+  // Replaces the key's current version with `before`, or removes it if `before` is unset. REQUIRES: both
+  // arguments come from TakeUndoStep.
   void Restore(const std::string& key, const std::optional<Version>& before);
-  // Merges a received version into a restored key. Otherwise as Merge.
+  // After Restore, merges a peer's version that had arrived after the rolled-back write. Otherwise like
+  // Merge.
   void MergeAgain(const KeyedVersion& entry, OnLoss on_loss);
 
  private:

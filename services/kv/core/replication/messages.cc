@@ -68,7 +68,7 @@ const char* ToString(Refusal refusal) {
     case Refusal::kInvalid:
       return "the peer rejected the message as invalid";
     case Refusal::kBusy:
-      return "the peer accepts this later: one of the two nodes has not received all data yet";
+      return "the peer will accept this message later: one of the two nodes has not received all data yet";
     case Refusal::kRemoved:
       return "this node was removed from the cluster";
     case Refusal::kNotAtAddress:

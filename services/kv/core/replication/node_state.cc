@@ -50,7 +50,7 @@ absl::Status CheckState(NodeState state, Need need) {
     case NodeState::kServing:
       break;
     case NodeState::kDecidingIncarnation:
-      return fails_from(Need::kKeys, reasons::kStarting, "it has just started and is asking its peers");
+      return fails_from(Need::kKeys, reasons::kStarting, "it has just started and is contacting its peers");
     case NodeState::kFilling:
       return CheckReady(Readiness::kFilling);
     case NodeState::kNotAMember:
@@ -61,15 +61,15 @@ absl::Status CheckState(NodeState state, Need need) {
     case NodeState::kJoining:
       return fails_from(Need::kHealth, reasons::kStarting, "it is not yet in sync with a primary");
     case NodeState::kUnresponsive:
-      return fails_from(Need::kHealth, reasons::kStarting, "it waits for its disk or for a primary");
+      return fails_from(Need::kHealth, reasons::kStarting, "it is waiting for its disk or for a primary");
     case NodeState::kDiskFull:
       return fails_from(Need::kHealth, reasons::kDiskFull, "its disk is full");
     case NodeState::kDiskFullAndBehind:
       return fails_from(Need::kValues, reasons::kDiskFull,
-                        "its disk is full, and it lacks writes of its peers");
+                        "its disk is full, and it is missing writes of its peers");
     case NodeState::kDamaged:
       return fails_from(Need::kKeys, reasons::kFilling,
-                        "its store is damaged and must be copied from a peer");
+                        "its store is corrupt and must be copied from a peer");
     case NodeState::kDuplicate:
       return fails_from(Need::kValues, reasons::kDuplicateNodeId, "another process has its node id");
     case NodeState::kFilesDeleted:

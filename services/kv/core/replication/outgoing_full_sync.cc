@@ -9,7 +9,8 @@ namespace lamppost::kv {
 // A full Sync resumes only if all of these hold:
 // 1. The peer has neither accepted the last chunk nor lost its position.
 // 2. The receiver is the same process in the same incarnation, so it still has the earlier chunks.
-// 3. No tombstone above `to` has been collected since. The receiver could have missed that deletion.
+// 3. No tombstone above `to` has been collected since the full Sync began. Otherwise the receiver could have
+//    got the key in an earlier chunk, and would never learn of the deletion.
 void OutgoingFullSync::Open(Source source, Target target) {
   LAMPPOST_CHECK(!IsOpen() && unanswered_.empty(), "the previous full Sync is interrupted first");
   const bool resumes = is_resumable_ && target_ == target && source.gc_watermark.IsCoveredBy(to_);

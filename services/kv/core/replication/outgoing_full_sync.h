@@ -1,5 +1,5 @@
-// The position of a full Sync to one peer. It outlasts the connection, so that an interrupted full Sync
-// resumes behind the last chunk that the peer has accepted.
+// The position of a full Sync to one peer. The position is kept when the connection to the peer ends, so that
+// an interrupted full Sync resumes after the last chunk that the peer has accepted.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_OUTGOING_FULL_SYNC_H_
@@ -37,9 +37,10 @@ class OutgoingFullSync {
 
   // Resumes the previous full Sync if possible, and otherwise starts at the first key. REQUIRES: !IsOpen().
   void Open(Source source, Target target);
-  // Releases the snapshot after the last chunk. Answers to the chunks still count. REQUIRES: IsOpen().
+  // Releases the snapshot after the last chunk has been sent. Answers to the chunks in flight are still
+  // recorded. REQUIRES: IsOpen().
   void Close();
-  // Releases the snapshot, if there is one, and gives up the chunks without an answer.
+  // Releases the snapshot, if there is one, and forgets the chunks that have no answer yet.
   void Interrupt();
   bool IsOpen() const { return scan_.has_value(); }
   bool IsReading() const { return scan_ && scan_->IsReading(); }
@@ -49,14 +50,15 @@ class OutgoingFullSync {
   void RecordChunk(uint64_t sequence, const FullSync::Chunk& chunk);
   // The peer has accepted the messages up to this sequence number.
   void RecordAccepted(uint64_t sequence);
-  // The peer has missed a message. If it has accepted no chunk since Open, it has lost its position, and the
-  // next full Sync starts at the first key.
+  // Records that the peer has missed a message. If the peer has accepted no chunk since Open, the peer no
+  // longer knows where the interrupted full Sync stopped, so the next full Sync starts at the first key.
   void RecordGap();
 
-  // As in the Source of the Open that started at the first key.
+  // Source::version_vector and Source::partial from the Open call that started at the first key. Resuming
+  // does not change them.
   const VersionVector& to() const { return to_; }
   uint64_t partial() const { return partial_; }
-  // As in the Source of the latest Open.
+  // Source::gc_watermark from the latest Open call.
   const VersionVector& gc_watermark() const { return gc_watermark_; }
   // The peer has accepted all keys below this one.
   const std::string& reached() const { return reached_; }
@@ -64,7 +66,7 @@ class OutgoingFullSync {
  private:
   struct SentChunk {
     uint64_t sequence;
-    std::string end;  // Of its range.
+    std::string end;  // The end of the chunk's key range.
     bool last;
   };
 

@@ -216,10 +216,11 @@ ReadAhead<CatchUp>* OutgoingLink::round_scan() {
   return &*catch_up_.scan;
 }
 
-// Clients write during a background read. If they write more than the sender's backlog can keep, a later
-// round has to send these writes, and if they wrote faster than this node reads, the catch-up would never
-// end. So all later rounds together get only as many background reads as the first round. A peer that gains
-// on the writes needs fewer.
+// Clients keep writing during a background read. If they write more than the sender's backlog can hold,
+// another round has to send those writes. If they kept writing faster than this node reads, the catch-up
+// would never end. So all later rounds together get only as many background reads as the first round had.
+// After that, reads block client writes. If the catch-up is gaining on the clients, its later rounds are
+// smaller than the first, and usually stay within this budget.
 bool OutgoingLink::TakeBackgroundRead() {
   if (catch_up_.is_first_round) {
     ++catch_up_.background_reads;

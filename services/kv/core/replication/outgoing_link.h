@@ -3,10 +3,10 @@
 //
 // | transition     | from        | to          | when                                                  |
 // | BecomeUp       | any         | kProbing    | a connection has opened                               |
-// | BeginCatchUp   | any up      | kCatchingUp | the peer accepts data, and may lack some              |
+// | BeginCatchUp   | any up      | kCatchingUp | the peer accepts data, and may be missing writes      |
 // | BeginFullSync  | any up      | kCatchingUp | the same, but the peer may hold deleted keys          |
 // | BeginNextRound | kCatchingUp | kCatchingUp | a round has ended, and the backlog lacks later writes |
-// | BecomeLive     | kCatchingUp | kLive       | a round has ended, and the backlog has all later ones |
+// | BecomeLive     | kCatchingUp | kLive       | a round has ended; the backlog has all later writes   |
 // | ResumePushes   | any up      | kLive       | the backlog has all that an in-sync replica lacks     |
 // | BecomeProbing  | any up      | kProbing    | the peer is still starting                            |
 // | RewindAfterGap | any up      | kProbing    | the peer has missed a message                         |
@@ -14,8 +14,9 @@
 // | BecomeRefused  | any up      | kRefused    | one of the two nodes rejects the other                |
 // | BecomeDown     | any         | kDown       | the connection has ended, or the peer is retired      |
 //
-// A transition from any other state aborts the process. A catch-up consists of rounds, and each round sends
-// from one snapshot of the store.
+// A transition from any other state aborts the process. A catch-up consists of *rounds*, each of which sends
+// from one snapshot of the store. The *backlog* is Sender's in-memory queue of recent writes, and a
+// *greeting* is a message without data that only asks for an answer.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_OUTGOING_LINK_H_
@@ -40,9 +41,9 @@ namespace lamppost::kv {
 
 enum class LinkState {
   kDown,        // No connection.
-  kProbing,     // Gets only greetings, until an answer allows a catch-up.
-  kLive,        // Gets new writes as they are committed.
-  kCatchingUp,  // Gets missing writes from the store.
+  kProbing,     // The peer gets only greetings, until an answer allows a catch-up.
+  kLive,        // The peer gets new writes as they are committed (pushes).
+  kCatchingUp,  // The peer gets the writes that it is missing from the store.
   kRefused,     // One of the two nodes rejects the other. The peer is greeted again periodically.
 };
 
@@ -51,8 +52,8 @@ class SendWindow {
  public:
   // Adds a message. Returns its sequence number; the first one is 1.
   uint64_t Add(uint64_t bytes, uint64_t now_ms);
-  // Removes the messages up to this sequence number, which may be any number. Returns when the latest of them
-  // was sent, or nothing if all were answered before.
+  // Removes the messages up to this sequence number, which need not be a valid one. Returns when the latest
+  // removed message was sent, or nullopt if none was removed.
   std::optional<uint64_t> Acknowledge(uint64_t sequence);
 
   bool empty() const { return in_flight_.empty(); }
@@ -90,14 +91,15 @@ class OutgoingLink {
   bool IsUp() const { return state_ != LinkState::kDown; }
   bool IsLive() const { return state_ == LinkState::kLive; }
   bool IsReplicating() const { return IsLive() || state_ == LinkState::kCatchingUp; }
-  // For people: why the link is down, refused or postponed.
+  // For operators: why the link is down, refused or postponed.
   const std::string& detail() const { return detail_; }
   // When the latest connection opened.
   uint64_t up_since_ms() const { return up_since_ms_; }
   // Rises whenever a connection begins or ends.
   uint64_t connections() const { return connections_; }
 
-  // The transitions; see the table above. After the first two, nothing counts that was sent before.
+  // The transitions; see the table at the top of this file. BecomeUp and BecomeDown forget everything that
+  // was sent on the previous connection.
   void BecomeUp(uint64_t now_ms);
   void BecomeDown(std::string why);
   // The first round sends the versions that `start` does not cover.
@@ -107,9 +109,10 @@ class OutgoingLink {
   // REQUIRES for both: HasOpenRound(), and its last chunk has been sent.
   void BeginNextRound(VersionVector start);
   void BecomeLive();
-  // The next push follows this counter. Cancels a catch-up or a repair.
+  // Continues with the pushes after this counter. Cancels a running catch-up or repair.
   void ResumePushes(uint64_t own_counter);
-  // These two only suspend a catch-up or a repair. The next transition that leaves kProbing cancels it.
+  // These two only suspend a catch-up or a repair. The next transition that leaves kProbing cancels the
+  // suspended transfer.
   void BecomeProbing();
   void RewindAfterGap();
   // These two cancel a catch-up or a repair.
@@ -126,18 +129,20 @@ class OutgoingLink {
   void RecordChunk(uint64_t bytes);
   // See SendWindow::Acknowledge.
   std::optional<uint64_t> Acknowledge(uint64_t sequence) { return window_.Acknowledge(sequence); }
-  // Whether the message was sent before the latest catch-up began, or before IgnoreAnswersInFlight.
+  // Whether the message with this sequence number was sent before the latest catch-up began, or before
+  // IgnoreAnswersInFlight. A refusal of such a message is outdated.
   bool IsStale(uint64_t sequence) const { return sequence < first_current_sequence_; }
   void IgnoreAnswersInFlight() { first_current_sequence_ = window_.last_sequence() + 1; }
 
-  // Since when the peer reports another process with this node's id; 0: it does not.
+  // Since when the peer has been reporting another process with this node's id. 0: it reports none.
   uint64_t duplicate_since_ms() const { return duplicate_since_ms_; }
   void RecordDuplicate(uint64_t now_ms);
   void ClearDuplicate() { duplicate_since_ms_ = 0; }
 
-  // The peer is too small for its next message, and gets no data until that time or a new connection.
+  // Records that the peer has too little memory for the next message. The peer gets no data until `until_ms`,
+  // or until a new connection opens.
   void Withhold(uint64_t needed_memory_bytes, uint64_t until_ms);
-  // Returns 0 unless the link withholds a message.
+  // Returns the memory that the withheld message needs, or 0 if no message is withheld.
   uint64_t NeededMemoryBytes(uint64_t now_ms) const {
     return now_ms < withheld_until_ms_ ? needed_memory_bytes_ : 0;
   }
@@ -155,25 +160,31 @@ class OutgoingLink {
   // Whether a round has been sent completely since the connection opened or ForgetFullySynced was called.
   bool HasCompletedRound() const { return has_completed_round_; }
   bool IsFullSync() const { return catch_up_.is_full_sync; }
-  // Whether the next round directly follows one that has included this many partially synced versions.
+  // Whether the next round directly follows a round that has already sent all partially synced versions. The
+  // argument is the current DataSet::partially_synced_count.
   bool HasJustSentPartial(uint64_t partially_synced_count) const;
   // REQUIRES: the state is kCatchingUp, and !HasOpenRound().
   const VersionVector& NextRoundStart() const;
   struct Round {
     std::unique_ptr<CatchUp> scan;
-    uint64_t partial = 0;  // DataSet::partially_synced_count, if the peer then has all of these versions.
-    bool extends_previous = false;  // The first chunk builds on the last one of the previous round.
+    // The DataSet::partially_synced_count up to which the peer has all partially synced versions after this
+    // round.
+    uint64_t partial = 0;
+    bool extends_previous = false;  // The first chunk builds on the last chunk of the previous round.
   };
-  // REQUIRES for both: as for NextRoundStart, and IsFullSync() selects the function. self: this node.
+  // REQUIRES: the state is kCatchingUp, and !HasOpenRound(). Call OpenFullSync if IsFullSync() holds, and
+  // otherwise OpenRound. `self`: this node's origin.
   void OpenRound(Round round, const Origin& self);
   void OpenFullSync(OutgoingFullSync::Source source, OutgoingFullSync::Target target, const Origin& self);
-  // REQUIRES: OpenRound has opened the present round.
+  // REQUIRES: OpenRound has opened the current round.
   ReadAhead<CatchUp>* round_scan();
   // The sequence number of the chunk that the next one builds on; 0: none.
   uint64_t last_chunk_sequence() const { return last_chunk_sequence_; }
-  // Whether the peer gets pushes, and no chunk is on its way any more.
+  // Whether the link is live and all chunks of the last catch-up are answered, so that only pushes are in
+  // flight.
   bool HasOnlyPushes() const { return IsLive() && window_.IsAnswered(last_chunk_sequence_); }
-  // Returns whether to read the next chunk in the background. Otherwise writes wait while it is read.
+  // Returns whether the next chunk may be read on another thread, and counts that read. Otherwise the chunk
+  // is read within a group, and client writes wait meanwhile.
   bool TakeBackgroundRead();
   // Whether the next chunk of a catch-up or a repair is still being read in the background.
   bool IsReading() const;
@@ -182,7 +193,7 @@ class OutgoingLink {
   struct RequestQueue {
     std::deque<RequestRecord> unsent;
     VersionVector covered;       // The ids of these writes are in `unsent`, or have been sent.
-    uint64_t last_sequence = 0;  // Of the latest message with some of them; 0: none.
+    uint64_t last_sequence = 0;  // The sequence number of the latest message with request ids; 0: none.
   };
   RequestQueue* mutable_requests() { return &catch_up_.requests; }
 
@@ -201,14 +212,14 @@ class OutgoingLink {
   uint64_t full_syncs_sent() const { return full_syncs_sent_; }
 
  private:
-  // In kCatchingUp, exactly one of next_start, scan and full_sync_.IsOpen() holds. In kProbing, at most one
-  // does, and in the other states none.
+  // In kCatchingUp, exactly one of these holds: next_start is set, scan is set, or full_sync_.IsOpen(). In
+  // kProbing, at most one holds, and in the other states none.
   struct CatchUpState {
     std::optional<VersionVector> next_start;  // The next round has yet to be opened.
     std::optional<ReadAhead<CatchUp>> scan;   // Of the open round, unless that is a full Sync.
-    bool is_full_sync = false;                // Only the first round can be one.
+    bool is_full_sync = false;                // Only the first round can be a full Sync.
     bool is_first_round = true;
-    uint64_t background_reads = 0;  // The first round earns them, and later rounds spend them.
+    uint64_t background_reads = 0;  // The budget for later rounds; see TakeBackgroundRead.
     RequestQueue requests;
   };
 
@@ -241,7 +252,7 @@ class OutgoingLink {
   uint64_t round_partial_ = 0;  // Becomes partial_sent_ when the round is complete.
 
   CatchUpState catch_up_;
-  OutgoingFullSync full_sync_;  // Its position outlasts the connection.
+  OutgoingFullSync full_sync_;  // Keeps its position across connections.
   OutgoingRepair repair_;       // Runs only in kLive, and is suspended in kProbing.
   RelayCheck relay_check_;
   uint64_t catch_up_bytes_sent_ = 0;

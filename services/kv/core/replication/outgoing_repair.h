@@ -1,7 +1,8 @@
-// Tracks a difference in contents between this node and a peer with the same version vector, and its repair.
+// Tracks whether a peer with the same version vector has different data than this node, and the repair
+// (anti-entropy) of that difference.
 //
-// A repair reads the differing buckets twice. The first scan verifies them against this node's content hash,
-// so that damage does not spread. The second scan sends them:
+// A repair reads the differing buckets twice. The first scan verifies the buckets against this node's content
+// hash, so that corruption does not spread. The second scan sends their versions. The calls are:
 //
 //   Begin, OpenScan, Verify, OpenScan, Finish
 //
@@ -24,10 +25,10 @@ namespace lamppost::kv {
 
 class OutgoingRepair {
  public:
-  // The content hashes of both nodes are equal.
+  // Records that the content hashes of both nodes are equal.
   void RecordAgreement();
-  // The content hashes differ. Returns whether to compare the buckets now: first after delay_ms, and then
-  // after pauses that double up to a minute.
+  // Records that the content hashes differ. Returns whether to compare the buckets now. The first comparison
+  // is due after delay_ms, and later ones after pauses that double up to a minute.
   bool RecordDifference(uint64_t now_ms, uint64_t delay_ms);
 
   // Starts to repair the buckets that a comparison has found, if any. Bit i selects bucket i.
@@ -50,7 +51,7 @@ class OutgoingRepair {
   uint64_t buckets() const { return buckets_; }
   // REQUIRES: HasScan().
   ReadAhead<FullSync>* scan();
-  // Of the scan's snapshot.
+  // The version vector of the scan's snapshot.
   const VersionVector& version_vector() const { return version_vector_; }
 
   // The number of buckets that differed in the latest comparison; 0 after an agreement.
@@ -61,7 +62,7 @@ class OutgoingRepair {
  private:
   uint64_t differs_since_ms_ = 0;  // 0: the contents agree.
   uint64_t compare_at_ms_ = 0;
-  uint64_t pause_ms_ = 0;  // Before compare_at_ms_; 0 until the first comparison.
+  uint64_t pause_ms_ = 0;  // The pause that ends at compare_at_ms_; 0 until the first comparison.
 
   uint64_t buckets_ = 0;                     // 0: no repair is running.
   bool is_verified_ = false;                 // Implies IsRunning().

@@ -10,10 +10,12 @@ void Parts::StartNewIncarnation(const std::string& why) {
   if (node.IsDecided()) sender.StartIncarnation();
 }
 
-// If a peer has writes of this incarnation that are unknown here, their timestamps must not be issued again.
+// Starts a new incarnation if a peer has writes of this node's current incarnation that are missing here.
+// Otherwise this node could issue the timestamps of those writes again. `known_to_peer`: the peer's counter
+// for this incarnation.
 void Parts::CompareOwnWrites(uint64_t known_to_peer) {
   if (node.IsDecided() && known_to_peer > data.version_vector().At(node.me()))
-    StartNewIncarnation("a peer has writes of the last incarnation that are missing here");
+    StartNewIncarnation("a peer has writes of the previous incarnation that are missing here");
 }
 
 void Parts::BecomeRemoved() {
@@ -29,7 +31,8 @@ VersionVector Parts::Finished(const VersionVector& version_vector) const {
 
 bool Parts::IsFilling() const {
   if (data.IsUndoing()) return true;
-  // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
+  // A new node that has already accepted writes does not look empty, so its `filling` flag may be unset. The
+  // first, unfinished catch-up from a peer then shows that its data is incomplete.
   const bool has_part_of_first_copy = data.HasPartiallySynced() && !data.HasCountersOfOthers();
   if (has_part_of_first_copy && !keeps_part_of_first_copy && members.count() > 1) return true;
   return (data.state().filling && members.count() > 1) ||

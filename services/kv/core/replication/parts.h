@@ -1,7 +1,9 @@
-// The parts of a Replicator, and the few rules that concern several of them. Each part owns its state.
+// The parts (components) of a Replicator, and the few rules that involve several of them. Each part owns its
+// state.
 //
-// A *flow*, such as Proposer or Undoer, runs one job across the parts. It owns the state of that job, and its
-// header lists the parts that it uses. The arguments of its constructor must outlive it.
+// A *flow*, such as Proposer or Undoer, is a class that carries out one task using several parts. A flow owns
+// the state of its task, and its header lists the parts that it uses. The arguments of its constructor must
+// outlive it.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_PARTS_H_
@@ -31,17 +33,20 @@ struct Parts {
   Parts(const ReplicatorOptions& its_options, const Store* its_store)
       : options(its_options), store(its_store) {}
 
-  // Whether the data is known to be incomplete: the node is new, has lost data or is receiving a full Sync,
-  // and some peer may still have more; or it is undoing writes. A restart does not end this.
+  // Whether the node is *filling*, meaning that its data is known to be incomplete. That is the case during
+  // an initial sync or a full Sync, as long as some peer may still have the rest, and during a rollback. The
+  // state survives a restart.
   bool IsFilling() const;
-  // Unless the node is ready, it rejects writes that read their keys, and the host must reject reads.
+  // Unless the result is kReady, the node rejects writes that depend on the current value of a key, and the
+  // host must reject reads.
   Readiness readiness() const;
-  // The errors with which writes and deletions are rejected at present, if any.
+  // The errors with which writes and deletions are currently rejected, if any.
   std::optional<absl::Status> WriteRefusal() const { return node.WriteRefusal(members.count()); }
   std::optional<absl::Status> DeletionRefusal() const { return node.DeletionRefusal(members.count()); }
   // Whether the node removes expired values without waiting for all members.
   bool ExpiresEarly() const { return authority == Authority::kSole || members.HasGivenUpAny(); }
-  // Returns the entries of replaced incarnations and of removed nodes.
+  // Returns the entries of `version_vector` whose origins can write no more: incarnations with a successor,
+  // and removed nodes.
   VersionVector Finished(const VersionVector& version_vector) const;
 
   void StartNewIncarnation(const std::string& why);
@@ -65,7 +70,7 @@ struct Parts {
   HeldReplies held_replies{options.held_replies_max};
   SessionFloors floors;
 
-  // Only PairControl changes these four.
+  // Only PairControl changes the next four fields. Its setters describe them.
   Authority authority = Authority::kShared;
   std::optional<Origin> whole_origin;
   bool keeps_part_of_first_copy = false;

@@ -8,8 +8,9 @@
 
 namespace lamppost::kv {
 
-// The peer has read its clock at some moment of the round trip (F. Cristian, "Probabilistic Clock
-// Synchronization", 1989). Takes the offset that is closest to 0, so that a slow link is no wrong clock.
+// The peer read its clock at some moment during the round trip (F. Cristian, "Probabilistic Clock
+// Synchronization", 1989), which gives a range of possible offsets. The offset closest to 0 is used, so that
+// a slow link is not mistaken for a wrong clock.
 ClockOffset::Change ClockOffset::Measure(uint64_t peer_unix_ms, uint64_t own_unix_ms,
                                          uint64_t round_trip_ms) {
   constexpr int64_t kLargeMs = 500;

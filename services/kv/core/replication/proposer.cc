@@ -23,7 +23,8 @@ absl::Status OutcomeUnknown(absl::string_view why) {
       absl::StrCat("cannot answer this retry: ", why, "; retry when both nodes are in sync"), 500);
 }
 
-// See Exempt::kDeletions.
+// Whether the proposal only frees disk space or changes the membership, so that it may run on a full disk;
+// see Exempt::kDeletions.
 bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
   const auto makes_room = [unix_ms](const Operation& operation) {
     if (const auto* change = operation.As<action::ChangeFields>()) {
@@ -41,8 +42,8 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
          std::all_of(proposal.operations.begin(), proposal.operations.end(), makes_room);
 }
 
-// Whether the limit of the live data applies. As in Redis, a client may still change expiries, run
-// scripts, and work off a stream with a consumer group.
+// Whether the proposal is subject to the limit on live data (--redis-maxmemory). As in Redis, a client may
+// still change expiries, run scripts, and consume a stream with a consumer group.
 bool AddsLiveData(const Proposal& proposal) {
   return proposal.resolution_request || absl::c_any_of(proposal.operations, [](const Operation& operation) {
            const absl::string_view key = OwnerOf(operation.key);
@@ -54,7 +55,8 @@ bool AddsLiveData(const Proposal& proposal) {
          });
 }
 
-// Suppose that jobs have filled the limit. A worker must still be able to move one to another key.
+// Whether the proposal deletes a key or an element. Such a proposal may run at the limit even if it also adds
+// data: if queued jobs have filled the limit, a worker must still be able to move a job to another key.
 bool RemovesLiveData(const Proposal& proposal, Table* table, uint64_t unix_ms) {
   return absl::c_any_of(proposal.operations, [&](const Operation& operation) {
     return operation.Is<action::Delete>() &&
@@ -101,13 +103,16 @@ void Proposer::Write(Proposal&& proposal) {
   group_.output.replies.push_back({request.id, std::move(result), request.is_undoable});
 }
 
-// A write without an effect is usually a read, and stores no request id. In two cases, it has to:
+// A write that has no effect is usually treated like a read, and does not store its request id. In two cases,
+// it must store the id with its outcome:
 //
-// - Suppose that an attempt to take a lock is stuck on its way, and that its retry finds the lock taken. The
-//   attempt must not succeed later, because its client has been told that it does not have the lock. Only a
-//   pair can promise that, because the attempt may arrive at any node.
-// - Suppose that a stream removes an absent member of a set, and then adds it. If the client sends both
-//   writes again, the second one is replayed. So the first one must not run either.
+// - A retry in a pair. Suppose that an attempt to take a lock is delayed in the network, and that its retry
+//   finds the lock taken. The delayed attempt must not succeed later, because the client has been told that
+//   it does not have the lock. Only a pair can guarantee that, because its primary runs all attempts. In a
+//   cluster, the delayed attempt may run on a node that does not have the id.
+// - A write in a BulkWrite stream. Suppose that the stream removes an element that is not in a set, and then
+//   adds that element. If the client sends both writes again, the addition only returns its stored result. So
+//   the removal must not run again either, or it would now remove the element.
 absl::StatusOr<WriteResult> Proposer::WriteNow(Proposal&& proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
   if (auto replayed = Replay(tag, proposal)) return *std::move(replayed);
@@ -125,14 +130,17 @@ absl::StatusOr<WriteResult> Proposer::WriteNow(Proposal&& proposal) {
   return result;
 }
 
-// The table keeps no value, so an Expire reads its key again. The caller of this attempt may see that value.
+// Returns the stored result if the request id is known. The request table stores no values, so a retried
+// Expire that returns the key's value reads the key again. The client that sent the retry is allowed to see
+// that value.
 std::optional<absl::StatusOr<WriteResult>> Proposer::Replay(const RequestTag& tag, const Proposal& proposal) {
   std::optional<absl::StatusOr<WriteResult>> replayed = data_.requests()->Replay(tag, proposal.operations);
   if (!replayed || !replayed->ok()) return replayed;
   WriteResult& result = **replayed;
-  // After a cut, a primary may be in the middle of a catch-up, whose end brings the complete result.
+  // After a network partition, a primary may have the first attempt only from an unfinished catch-up. The
+  // complete result arrives at the end of that catch-up.
   if (node_.fence() != 0 && !data_.version_vector().Covers(result.version))
-    return OutcomeUnknown("this node has only a part of the first attempt");
+    return OutcomeUnknown("this node has only part of the first attempt");
   if (proposal.operations.empty() || !result.found) return replayed;
   if (absl::Status status = writer_.ReadForResult(proposal.operations.front(), &result); !status.ok())
     return status;

@@ -1,5 +1,6 @@
-// The flow of a write: replays a known request id, runs the transaction, checks whether the node may write,
-// and gives the new versions from Writer to Sender. The other flows write through it, too.
+// Processes a write: returns the stored result if its request id is known, runs its transaction, checks
+// whether the node may write, and passes the new versions from Writer to Sender. It is one of the flows of
+// parts.h, and the other flows also write through it.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_PROPOSER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_PROPOSER_H_
 
@@ -15,17 +16,21 @@ class Proposer {
  public:
   explicit Proposer(Parts* parts) : parts_(*parts) {}
 
-  // As Replicator::Propose. Until the incarnation is decided, the proposal waits for RunWaiting.
+  // See Replicator::Propose. Until the node has decided on its incarnation, the proposal is queued for
+  // RunWaiting.
   void Propose(Proposal proposal);
   void RunWaiting();
 
-  // The rest is for the node's own writes, which get no reply. REQUIRES: the incarnation is decided.
-  // Fails whenever the same write of a client would.
+  // The remaining functions are for the node's own writes, which get no reply. REQUIRES: the incarnation is
+  // decided.
+  //
+  // WriteNow fails whenever the same write from a client would fail.
   absl::StatusOr<WriteResult> WriteNow(Proposal&& proposal);
   // These two write even while the writes of clients are rejected. Errors as for Writer::Write.
   absl::StatusOr<WriteResult> WriteUnchecked(Proposal&& proposal, RequestTag tag = {});
   absl::Status WriteRecord(std::vector<Operation> operations);
-  // Replaces the operations by those of the proposal's transaction.
+  // Runs the proposal's transaction, and replaces the proposal's operations with those that the transaction
+  // returns.
   absl::Status Transact(Proposal* proposal);
 
  private:

@@ -28,16 +28,17 @@ class ReadAhead {
   ReadAhead(ReadAhead&&) = default;
   ReadAhead& operator=(ReadAhead&&) = default;
 
-  // Returns the next chunk, and reads it if ReadNext was not called. The arguments are those of Scan::Next.
-  // REQUIRES: !IsReading().
+  // Returns the next chunk, and reads it now if ReadNext has not read it ahead. The arguments are those of
+  // Scan::Next. REQUIRES: !IsReading().
   absl::StatusOr<Chunk> Next(const auto&... arguments) {
     LAMPPOST_CHECK(!IsReading(), "a scan belongs to one thread at a time");
     if (!state_->next) return state_->scan->Next(arguments...);
     return *std::exchange(state_->next, std::nullopt);
   }
 
-  // Returns a function that reads the next chunk, which must exist. Run the function once, on any thread. It
-  // does nothing if this object no longer exists. REQUIRES: Next has returned the chunk of the previous call.
+  // Returns a function that reads the next chunk, which must exist. Run the function once, on any thread. The
+  // function does nothing if this object no longer exists. REQUIRES: Next has returned the chunk that the
+  // previous ReadNext produced.
   std::function<void()> ReadNext(uint64_t bytes_max) {
     LAMPPOST_CHECK(!IsReading() && !state_->next, "a scan reads one chunk ahead at most");
     state_->is_reading.store(true, std::memory_order_relaxed);

@@ -16,10 +16,11 @@ namespace {
 
 // How long other senders wait for the next message of a full Sync or a long catch-up.
 constexpr uint64_t kHeldLinkedMs = 10000;
-// How long they wait for a full Sync to continue after its link has broken.
+// How long other senders wait for a full Sync to continue after its link has broken.
 constexpr uint64_t kHeldUnlinkedMs = 2000;
-// A catch-up is long after this many messages. They take about as long as a rejected member waits before it
-// asks again. So it would gain nothing by waiting for a shorter one.
+// A catch-up counts as long after this many messages. Receiving that many messages takes about as long as a
+// rejected member waits before it retries, so making other members wait for a shorter catch-up would gain
+// nothing.
 constexpr uint64_t kLongCatchUpParts = 8;
 
 // Whether a peer may send this system record.
@@ -124,13 +125,14 @@ bool Receiver::IsCopy(LinkId link, const SyncMessage& message) const {
 
 // The first row that applies decides:
 //
-// | the message                      | fits if                                                         |
-// | builds on ids that are missing   | never                                                           |
-// | is a chunk of a full Sync        | see ReachesFull                                                 |
-// | names its predecessor            | that is the latest merged chunk of the process on this link     |
-// | starts within the version vector | always                                                          |
-// | resumes a catch-up               | earlier chunks of the process, from no newer snapshot, reach it |
-// | is a push                        | never                                                           |
+// | the message                               | is accepted                                                 |
+// | follows request ids that have not arrived | never                                                       |
+// | is a chunk of a full Sync                 | if ReachesFull says so                                      |
+// | names its predecessor (`after`)           | if that is the latest chunk merged from this link           |
+// | has a `from` that this node covers        | always                                                      |
+// | resumes a catch-up                        | if earlier chunks of its process reach its `from`, and were |
+// |                                           | not from a newer snapshot                                   |
+// | is a push                                 | never                                                       |
 bool Receiver::Reaches(LinkId link, const VersionVector& version_vector, const SyncMessage& message) const {
   if (message.requests_after != 0) {
     const auto kept = kept_requests_.find(link);
@@ -145,16 +147,17 @@ bool Receiver::Reaches(LinkId link, const VersionVector& version_vector, const S
   if (message.from.IsCoveredBy(version_vector)) return true;
   if (it == senders_.end() || message.progress == 0) return false;
   const SenderState& sender = it->second;
-  // A message from an older snapshot cannot build on this progress. An entry that the older snapshot lacks
-  // may since have been replaced by a version that has yet to arrive.
+  // A message from an older snapshot cannot build on the progress of a newer one. The newer snapshot's chunks
+  // may have skipped a version, because a later version had overwritten it. The older snapshot does not have
+  // that later version, so this node would get neither version.
   if (sender.boot_id != message.boot_id || !sender.to.IsCoveredBy(message.to)) return false;
   VersionVector reached = version_vector;
   reached.RaiseAll(sender.reached);
   return message.from.IsCoveredBy(reached);
 }
 
-// Each chunk follows the previous one on its link. The first one on a link starts a full Sync, or resumes one
-// of the same process.
+// Each chunk must directly follow the previous one on its link. The first chunk on a link either starts a
+// full Sync, or resumes a full Sync from the same process.
 bool Receiver::ReachesFull(LinkId link, const SyncMessage& message) const {
   if (message.after == 0 && message.full->start.empty()) return true;
   if (!full_ || full_->node_id != message.clock.origin.node_id || full_->boot_id != message.boot_id)
@@ -204,8 +207,8 @@ void Receiver::Merged(LinkId link, const SyncMessage& message, uint64_t now_ms) 
     sender.boot_id = message.boot_id;
   }
   if (message.last && message.progress == 0) {
-    // A push: the sender has finished its catch-up. If the end of the catch-up has not arrived, it never
-    // will. In a new cluster, the catch-up itself is empty and looks like a push.
+    // This is a push, so the sender has finished its catch-up. If the catch-up's last message has not arrived
+    // by now, it never will. (In a new cluster, the catch-up itself is empty and looks like a push.)
     if (sender.link == link) sender.under_way = false;
     return;
   }
@@ -239,7 +242,8 @@ std::deque<RequestRecord> Receiver::TakeRequests(LinkId link, const SyncMessage&
 }
 
 // The sender does not wait for the refusal of the last chunk, and may already have sent its later writes.
-// These must not build on that chunk, or the version vector would cover the skipped values.
+// These writes must not be accepted as building on that chunk, or the version vector would cover the skipped
+// values.
 void Receiver::Pruned(LinkId link, const SyncMessage& message, uint64_t now_ms) {
   MergedFull(link, message, now_ms);
   if (full_) full_->is_pruning = true;

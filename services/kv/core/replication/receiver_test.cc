@@ -127,8 +127,8 @@ TEST(ReceiverTest, KeepsCatchUpProgressDuringLivePushes) {
   EXPECT_EQ(receiver.ProgressOf("A", kBoot), (VersionVector{{kA, 4}}));
 }
 
-// Otherwise no member would send the contents of the lost message, because each member would leave it to
-// another one.
+// Otherwise no member would resend the contents of the lost last message, because each would assume that the
+// pending catch-up brings them.
 TEST(ReceiverTest, EndsAPendingCatchUpWhenItsSenderPushesLiveWrites) {
   Receiver receiver;
   receiver.Merged(1, Part({}, {{kA, 9}}, 4), 0);
@@ -265,7 +265,7 @@ void MergeLongCatchUp(Receiver* receiver, LinkId link, const Origin& sender, uin
   }
 }
 
-// Otherwise, every member would send everything.
+// Otherwise, every member would send the same data.
 TEST(ReceiverTest, IsBusyForOtherSendersDuringALongCatchUp) {
   Receiver receiver;
   receiver.Merged(1, Part({}, {{kA, 99}}, 1), 0);
@@ -282,7 +282,7 @@ TEST(ReceiverTest, IsBusyForOtherSendersDuringALongCatchUp) {
   EXPECT_FALSE(receiver.IsBusyFor(GreetingBy(kB), 0));
 }
 
-// Under a steady load, a member may send one catch-up after another. It must not exclude others for ever.
+// Under a steady load, a member may send one catch-up after another. It must not exclude others forever.
 TEST(ReceiverTest, LetsAWaitingCatchUpGoBeforeTheNextOneOfAnotherSender) {
   Receiver receiver;
   SyncMessage by_b = Part({}, {{kA, 99}}, 1);

@@ -12,7 +12,8 @@
 namespace lamppost::kv {
 namespace {
 
-// Merges two system records if the winner was written without knowledge of the loser.
+// Combines two concurrent system records: returns the winner with the loser's information added. Returns
+// nullopt if the winner needs no correction.
 std::optional<std::string> Corrected(const std::string& key, absl::string_view winner,
                                      absl::string_view loser) {
   return IsLedgerKey(key) ? CorrectedLedgerRecord(key, winner, loser) : CorrectedMemberRecord(winner, loser);
@@ -45,14 +46,15 @@ void Reconciler::OnLoss(const std::string& key, const Version& winner, const Ver
   if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(std::string(OwnerOf(key)), winner, loser);
 }
 
-// Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
-// never receives one of the siblings gets the result in the catch-up that covers that sibling.
+// Combines each pair of Merger::Siblings, and writes the result as a new version. This happens even while
+// client writes are rejected, because the amendments may exist nowhere else. A peer that never receives one
+// of the siblings gets the combined version in the catch-up that covers that sibling.
 void Reconciler::MergeSiblings(size_t first_key_change) {
   const std::map<std::string, Merger::Siblings> siblings = merger_.TakeSiblings();
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
-    std::vector<std::pair<const Version*, const Version*>> lost_headers;  // With their winners.
+    std::vector<std::pair<const Version*, const Version*>> lost_headers;  // Pairs of loser and winner.
     const auto on_loss = [&](const Version& winner, const Version& loser) {
       OnLoss(key, winner, loser);
       if (loser.IsHeader()) lost_headers.emplace_back(&loser, &winner);
@@ -79,7 +81,9 @@ void Reconciler::MergeSiblings(size_t first_key_change) {
   CorrectKeyEvents(first_key_change, siblings);
 }
 
-// Until its merge, a key holds the sibling with the higher timestamp, which no reader ever sees.
+// Between Merger::Merge and MergeSiblings, a key temporarily holds the sibling with the higher timestamp. No
+// reader ever sees that intermediate state. So replace the keyspace events of those two steps with the events
+// for the net change.
 void Reconciler::CorrectKeyEvents(size_t first, const std::map<std::string, Merger::Siblings>& siblings) {
   if (!data_.table()->key_changes()->has_events() || siblings.empty()) return;
   for (KeyChange& change : data_.table()->key_changes()->From(first)) {
@@ -114,8 +118,8 @@ void Reconciler::ProcessChangedRecords() {
 
 void Reconciler::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) {
   const auto& [node_id, record] = named;
-  // A member that rejects the node's old disk reports through its version vector which incarnation the new
-  // one must exceed.
+  // Add the barred incarnation to the version vector. When this node rejects the removed node's old disk, the
+  // version vector in the answer then tells the removed node which number its next incarnation must exceed.
   if (data_.version_vector().NewestIncarnation(node_id) < record.barred_birth)
     data_.AddIncarnation({node_id, record.barred_birth});
   members_.Apply(named, timestamp);
@@ -123,16 +127,16 @@ void Reconciler::ApplyRecord(const NamedRecord& named, const Timestamp& timestam
   if (is_removed && IsBarred(record, node_.state().birth)) parts_.BecomeRemoved();
 }
 
-// Detects that a system record has overwritten another one without knowing it, for example a removal. The
-// missing knowledge is then written again.
+// Detects that a system record has overwritten a record that its writer had not received, such as the removal
+// of a member. Queues a correction, which restores the information of the overwritten record.
 void Reconciler::ConsiderRecord(const std::string& key, const Version& winner, const Version& loser) {
   if (!winner.value || !loser.value) return;
   if (Corrected(key, winner.value->bytes, loser.value->bytes))
     corrections_.emplace_back(key, loser.value->bytes);
 }
 
-// Runs in the same group, so that the knowledge cannot be lost with the process. Other messages of the group
-// may have corrected the record already.
+// Writes the queued corrections in the group that found them, so that a crash cannot lose the information.
+// Another message of the same group may already have corrected a record.
 void Reconciler::CorrectRecords() {
   for (const auto& [key, known] : std::exchange(corrections_, {})) {
     const absl::StatusOr<const Version*> present = data_.table()->Find(key);
@@ -141,21 +145,22 @@ void Reconciler::CorrectRecords() {
     if (!corrected) continue;
     const std::string name = key.substr(1);
     group_.Note(
-        absl::StrCat("corrects the record ", name, ": its writer did not have the latest information"));
+        absl::StrCat("corrected the record ", name, ": its writer did not have the latest information"));
     Proposal proposal;
     proposal.operations.emplace_back(key, action::Put{{Value::Kind::kData, *std::move(corrected)},
                                                       Expiry::At((*present)->expires_unix_ms)});
     const auto written = IsLedgerKey(key) ? proposer_.WriteUnchecked(std::move(proposal))
                                           : proposer_.WriteNow(std::move(proposal));
     if (!written.ok()) {
-      group_.Note(absl::StrCat("cannot correct the record ", name, ": ", written.status().message()));
+      group_.Note("cannot correct a record",
+                  {{"record", std::string(name)}, {"error", std::string(written.status().message())}});
     }
   }
 }
 
-// As soon as the cluster has membership records, writes the missing ones of all known peers, so that nodes
-// that join later learn about every member. Waits while catch-ups are in progress, because they may contain
-// the records.
+// As soon as the cluster has membership records, writes a record for each identified peer that has none, so
+// that nodes that join later learn about every member. Waits while catch-ups are in progress, because a
+// catch-up may bring the missing records.
 void Reconciler::RecordPeers() {
   if (receiver_.IsReceiving() || members_.records().empty() || !node_.IsDecided()) return;
   if (parts_.WriteRefusal()) return;
@@ -163,12 +168,15 @@ void Reconciler::RecordPeers() {
   members_.AddMissingRecords(&missing);
   if (missing.operations.empty()) return;
   if (const auto written = proposer_.WriteNow(std::move(missing)); !written.ok()) {
-    group_.Note(absl::StrCat("cannot record the members: ", written.status().message()));
+    group_.Note("cannot record the members", {{"error", std::string(written.status().message())}});
   }
 }
 
-// Lets stored contexts and sessions omit finished incarnations. A floor record lists only writes that all
-// members have, because the causal context of a write contains the session as the client has sent it.
+// Lets stored causal contexts and sessions omit finished incarnations, which keeps them short
+// (session_floors.h). A floor record lists only writes that all members have. Suppose that a client writes
+// with a shortened session on a member that has not received the floor record. That member cannot expand the
+// session, so the omitted writes enter the write's causal context only through the member's own version
+// vector.
 void Reconciler::RaiseFloors() {
   if (group_.now_ms < floors_due_ms_) return;
   floors_due_ms_ = group_.now_ms + options_.heartbeat_ms;

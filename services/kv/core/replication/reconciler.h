@@ -1,7 +1,8 @@
-// The flow that draws the consequences of changed versions. A merge keeps only one of two concurrent
-// versions, so this flow writes the information of the other one again: as merged amendments, as an entry of
-// the ledger, or as a corrected system record. It also applies the system records (members, session floors
-// and the ledger) to their parts, and writes the missing ones.
+// Follows up on changed versions. It is one of the flows of parts.h, and has two tasks:
+// - Merger keeps only one of two concurrent versions. Reconciler preserves the information of the other
+//   version by writing a new version that combines both, a ledger entry, or a corrected system record.
+// - Reconciler applies the system records (membership, session floors and the ledger) to the parts that use
+//   them, and writes the records that are missing.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_RECONCILER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_RECONCILER_H_
 
@@ -21,15 +22,16 @@ class Reconciler {
   // Applies the stored system records. DATA_LOSS: a record is unreadable.
   absl::Status LoadRecords();
 
-  // Pass OnLoss to each merge of Merger, and call MergeSiblings after it. first_key_change: the result of
-  // KeyChanges::Seal before the merge.
+  // Pass OnLoss to each call of Merger::Merge, Prune or MergeAgain, and call MergeSiblings afterwards.
+  // `first_key_change`: the result of KeyChanges::Seal before the call to Merger.
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
   void MergeSiblings(size_t first_key_change);
 
   // Call these two at the start of a group.
   void RecordPeers();
   void RaiseFloors();
-  // Call these two at its end. The first one applies the records that have changed, and writes nothing.
+  // Call these two at the end of a group. ProcessChangedRecords applies the system records that have changed,
+  // and writes nothing.
   void ProcessChangedRecords();
   void WriteRecords();
 
@@ -50,8 +52,9 @@ class Reconciler {
   Receiver& receiver_ = parts_.receiver;
   SessionFloors& floors_ = parts_.floors;
   Proposer& proposer_;
-  // Records that this group must correct, because a writer did not know an earlier one: their keys, and the
-  // bytes with the missing information.
+  // The system records that this group must correct, because they lack information from an earlier record
+  // that their writer had not received. Each pair has the key, and the bytes of a record that contains the
+  // missing information.
   std::vector<std::pair<std::string, std::string>> corrections_;
   uint64_t floors_due_ms_ = 0;
 };

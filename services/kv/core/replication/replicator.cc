@@ -40,11 +40,13 @@ absl::Status CheckShape(Shape stored, Shape wanted, const Membership& members) {
 }
 
 // Returns why the node needs a new incarnation, or null.
-const char* WhyNotContinue(const Origin& stored, const DataState& data, const Membership::Claims& claims) {
+const char* WhyNotContinue(const Origin& stored, const DataState& data,
+                           const Membership::IncarnationEvidence& evidence) {
   if (stored.incarnation == 0)
-    return data.max_write == 0 ? "it has no data yet" : "it was restored from a snapshot";
-  if (claims.is_superseded) return "its peers have writes of the last incarnation that are missing here";
-  if (!claims.is_complete) return "not every peer could be asked about the last incarnation";
+    return data.max_write == 0 ? "the node has no data yet" : "the node was restored from a snapshot";
+  if (evidence.is_superseded)
+    return "the peers have writes of the previous incarnation that are missing here";
+  if (!evidence.is_complete) return "not every peer could be asked about the previous incarnation";
   return nullptr;
 }
 
@@ -87,7 +89,8 @@ absl::Status Replicator::Load() {
   if (!identity.ok()) return identity.status();
   if (identity->node_id != options_.node_id) {
     return Precondition(reasons::kNodeIdMismatch, absl::StrCat("the data belongs to node ", identity->node_id,
-                                                               ", not to ", options_.node_id));
+                                                               ", not to ", options_.node_id, "; use --id ",
+                                                               identity->node_id, ", or another --data-dir"));
   }
   if (identity->cluster != options_.cluster) {
     return Precondition(
@@ -100,7 +103,7 @@ absl::Status Replicator::Load() {
   if (!state.ok()) return state.status();
   if (!IsPossible(*state)) {
     return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                     "the stored state is inconsistent: the data is damaged");
+                     "the stored state is inconsistent: the data is corrupt");
   }
   node_.Load(*state, duplicate->has_value());
   data_.SetState(*state);
@@ -141,10 +144,12 @@ void Replicator::Begin(uint64_t now_ms, uint64_t unix_us) {
     return horizon_.Advance({members_.StableAmongAwaited(), group_.unix_ms}, data_.version_vector(),
                             members_.peers());
   };
-  // After the functions that combine snapshots with the present state, because the store still has the
-  // collected tombstones.
+  // This must follow Sender::Continue, which combines a snapshot of the store with the in-memory state.
+  // Collecting a tombstone raises the GC watermark in memory at once, but the store keeps the tombstone until
+  // the commit, so the snapshot and the state would not match.
   collector_.CollectTombstones([&] { return get_horizon().stable; });
-  // After the catch-ups, because their snapshots must contain every write that the version vector covers.
+  // New writes must follow Sender::Continue, too, because the snapshot of a catch-up must contain every write
+  // that the version vector covers.
   proposer_.RunWaiting();
   if (data_.state().filling && members_.count() == 1) data_.SetFilling(false);
   reconciler_.RecordPeers();
@@ -156,10 +161,10 @@ void Replicator::Begin(uint64_t now_ms, uint64_t unix_us) {
 // node starts a new incarnation, which is always safe. The first row that applies decides:
 //
 // | case                                                                  | decision        |
-// | the store is the latest, and no other process has the id              | continue        |
+// | the store is provably the latest, and no other process has the id     | continue        |
 // | a peer's final answer is missing, and there is time left              | wait            |
 // | there is no stored incarnation                                        | new incarnation |
-// | a peer may have writes of the incarnation that are missing here       | new incarnation |
+// | a peer may have writes of the stored incarnation that this node lacks | new incarnation |
 // | a peer's final answer is missing                                      | new incarnation |
 // | otherwise                                                             | continue        |
 void Replicator::DecideIncarnation() {
@@ -167,24 +172,25 @@ void Replicator::DecideIncarnation() {
   const Origin stored = node_.stored_origin();
   const bool is_latest = options_.continuity == Continuity::kProven;
   if (is_latest && stored.incarnation != 0 && !node_.IsDuplicate()) {
-    group_.Note(absl::StrCat("continues as ", ToString(stored), ": its data is as the last process left it"));
+    group_.Log(LogEvent::Level::kDebug, "continuing the incarnation",
+               {{"origin", ToString(stored)}, {"cause", "the data is as the previous process left it"}});
     node_.Decide();
     return sender_.StartIncarnation();
   }
-  const Membership::Claims claims = members_.ClaimsAbout(stored);
-  if (!claims.is_complete && group_.now_ms - *started_ms_ < options_.incarnation_wait_ms) return;
-  if (claims.is_duplicate) node_.BecomeDuplicate();
-  const char* const obstacle = WhyNotContinue(stored, data, claims);
+  const Membership::IncarnationEvidence evidence = members_.EvidenceAbout(stored);
+  if (!evidence.is_complete && group_.now_ms - *started_ms_ < options_.incarnation_wait_ms) return;
+  if (evidence.is_duplicate) node_.BecomeDuplicate();
+  const char* const obstacle = WhyNotContinue(stored, data, evidence);
   if (obstacle != nullptr) {
     parts_.StartNewIncarnation(obstacle);
   } else {
-    group_.Note(absl::StrCat("continues as ", ToString(stored)));
+    group_.Log(LogEvent::Level::kDebug, "continuing the incarnation", {{"origin", ToString(stored)}});
   }
   node_.Decide();
   sender_.StartIncarnation();
 }
 
-// Like the writes of clients, evictions wait for a follower that is far behind.
+// Like client writes, evictions pause while the replica is far behind (Sender::IsCongested).
 void Replicator::LimitData(bool serves) {
   if (node_.CanStore()) evictor_.CountExpiries();
   if (!options_.eviction.MayEvict()) return;
@@ -202,7 +208,8 @@ void Replicator::LimitData(bool serves) {
   });
 }
 
-// The sweep of this group may have dropped lost elements, whose entries need counters.
+// First writes the pending ledger entries, because no counter can be issued after the release. Entries can be
+// pending because this group's sweep may have dropped elements that lost a conflict.
 void Replicator::ReleaseClock() {
   reconciler_.ProcessChangedRecords();
   ledger_.RecordLosses(std::bind_front(&Proposer::WriteRecord, &proposer_));
@@ -220,7 +227,8 @@ Output Replicator::TakeOutput() {
   exchange_.CompleteAnswers();
   if (!node_.IsClockReleased()) node_.RenewReservation(group_.output.replies.size());
   collector_.CountExpiries();
-  // Without a replica, the end of the undo log has to commit with the new epoch or fence.
+  // Once a primary has dropped its replica, it must clear the undo log in the same commit as the new epoch or
+  // fence. So that cleanup may be delayed only while writes are still being logged.
   data_.WriteTo(&group_.output.batch, /*may_delay_clean_up=*/writer_.logs_undoable());
   if (group_.changes_state) {
     group_.output.batch.Put(Space::kMeta, std::string(kStateKey),
@@ -240,12 +248,13 @@ absl::Status Replicator::Commit(WriteBatch* batch, Storage* storage) {
     if (!status.ok()) return status;
   }
   data_.Committed();
-  // Until the incarnation is decided, the store may be an older copy.
+  // Until the incarnation is decided, the store may be an older copy, so it must not be marked as the latest.
   if (node_.IsDecided()) storage->MarkLatest();
   return absl::OkStatus();
 }
 
-// While deletions are rejected, the searches pause or can wait.
+// While even deletions are rejected, the sweeps for tombstones and expired values pause or can wait, so they
+// do not shorten the timeout.
 uint64_t Replicator::NextTimeoutMs() const {
   if (data_.IsUndoing()) return undoer_.HasWork() ? 0 : UINT64_MAX;
   if (evictor_.HasWork() && !sender_.IsCongested()) return 0;

@@ -1,16 +1,20 @@
-// A replicator: the complete logic of a node, as a state machine. Its only I/O is on the store.
+// The replication state machine of a node: it applies the writes of clients, exchanges writes with the peers,
+// merges concurrent versions, and removes expired values and tombstones. Its only I/O is on the store.
 //
-// RawNode drives it in groups:
+// The replicator is only one component of a node. RawNode (node/raw_node.h) combines it with Failover, which
+// elects the primary of a pair, and with CommitPipeline, which decides when output may be sent.
+//
+// RawNode drives the replicator in groups (group.h):
 //
 //   replicator.Begin(now_ms, unix_us);                // Advances time and catch-ups.
 //   replicator.Propose(…); replicator.Receive(…); …   // Any number of inputs.
 //   Output output = replicator.TakeOutput();
 //   pipeline.Commit(&output);                         // After an error, the process has to restart.
 //
-// Every output depends on its batch, so CommitPipeline decides when it may leave the node. After a failed
-// commit or fsync, the replicator must not be used again: the state of the disk is unknown, and only a new
-// replicator, opened on it, can continue. The first group takes no inputs; it makes the first counters
-// available.
+// Every output depends on its group's batch, so the output may be sent only when CommitPipeline releases it.
+// After a failed commit or fsync, the replicator must not be used again: the state of the disk is unknown,
+// and only a new replicator that opens the store can continue. The first group takes no inputs; it reserves
+// the first Lamport counters.
 //
 // This class only opens the store, and runs the parts and flows of parts.h in the right order.
 // docs/internals/protocol.md describes the replication protocol.
@@ -32,10 +36,11 @@ namespace lamppost::kv {
 
 class Replicator {
  public:
-  // Reads the node's state from the store. The first batch initialises an empty store. FAILED_PRECONDITION:
-  // the store belongs to another node or cluster (NODE_ID_MISMATCH, CLUSTER_MISMATCH), has an unknown
-  // format (FORMAT_UNKNOWN), or another shape (SHAPE_MISMATCH). Only a store that never had a peer may become
-  // a pair. DATA_LOSS: it is unreadable. The store must outlive the replicator.
+  // Reads the node's state from the store, which must outlive the replicator. If the store is empty, the
+  // first batch initializes it. Fails with DATA_LOSS if the store is unreadable. Fails with
+  // FAILED_PRECONDITION if the store belongs to another node or cluster (NODE_ID_MISMATCH, CLUSTER_MISMATCH),
+  // has an unknown format (FORMAT_UNKNOWN), or was used in the other mode (SHAPE_MISMATCH). Only a store that
+  // never had a peer may change from cluster mode to pair mode.
   static absl::StatusOr<std::unique_ptr<Replicator>> Open(ReplicatorOptions options, const Store* store);
 
   const ReplicatorView& view() const { return view_; }
@@ -46,8 +51,9 @@ class Replicator {
   // followed the counter of a peer's message before Receive or ReceiveAnswer. If the clock needs a
   // reservation, call HostControl::ReserveClock.
   LamportClock* clock() { return node_.clock(); }
-  // Each observer may be empty. on_progress runs every few milliseconds while a group works, and must not use
-  // the data. on_merge sees the versions that a group writes or receives, even if it replaces them again.
+  // Sets the observers; each may be empty. `on_progress` runs every few milliseconds while a group works, and
+  // must not access the data. `on_merge` sees every version that a group writes or receives, even if the same
+  // group overwrites it.
   void Observe(std::function<void()> on_progress, Table::MergeObserver on_merge, Undoer::Observer on_undo) {
     data_.table()->ObserveProgress(std::move(on_progress));
     data_.table()->ObserveMerges(std::move(on_merge));
@@ -57,31 +63,38 @@ class Replicator {
   // Starts a group. The store must hold everything committed so far. unix_us: the wall clock in microseconds
   // since 1970, which may jump.
   void Begin(uint64_t now_ms, uint64_t unix_us);
-  // Call it after Begin. Evicts some keys if there is too much data, and if the node serves Redis clients.
+  // Call it after Begin. If the live data exceeds its limit and the node `serves` clients, evicts some keys.
   // The evictions are undoable.
   void LimitData(bool serves);
-  // Applies a client's write. The reply is in the next output. If the write asks for several copies
-  // (`replicas`), the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
-  // REPLICAS_PENDING; the write stays valid). UNAVAILABLE (OUTCOME_UNKNOWN): see
-  // Proposal::may_have_run_elsewhere. A marked retry at a pair and a pipelined write store their request id
-  // even without an effect, or else get the refusal that prevents it. REQUIRES: it has passed CheckProposal.
+  // Applies a client's write. The reply is normally in the next output. REQUIRES: the proposal has passed
+  // CheckProposal.
+  // - If the write asks for several `replicas`, the reply comes once that many members have the write, or
+  //   fails with DEADLINE_EXCEEDED (REPLICAS_PENDING) when the time for waiting is up. The write remains
+  //   valid in that case.
+  // - A retry can fail with UNAVAILABLE (OUTCOME_UNKNOWN); see Proposal::may_have_run_elsewhere.
+  // - A write with `is_retry` in a pair, and a write with a `pipeline`, store their request id even if they
+  //   have no effect. If the node cannot store the id, such a write fails with the error that prevents
+  //   storing it.
   void Propose(Proposal proposal) { proposer_.Propose(std::move(proposal)); }
   void Receive(LinkId link, const SyncMessage& message) { exchange_.Receive(link, message); }
   absl::StatusOr<bool> Rescue(RescuePart part) { return rescuer_.Receive(std::move(part)); }
   // The entries of Output::key_changes so far.
   KeyChanges* key_changes() { return data_.table()->key_changes(); }
-  // For an orderly shutdown: gives the unused part of the reservation back, so that the next start continues
-  // without a gap. After this group is committed, no counter may be issued and no input accepted.
+  // For an orderly shutdown: releases the reserved but unused Lamport counters, so that the next start
+  // continues without a gap. After this group is committed, no counter may be issued and no input accepted.
   void ReleaseClock();
 
-  // While a status is set, proposals and messages are rejected with it, unless they are exempt.
+  // While a status is set, proposals and messages are rejected with that status, except for those that
+  // `exempt` names.
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt = Exempt::kNothing) {
     node_.RefuseWrites(std::move(why), exempt);
   }
-  // Sets the room on the disk. The replicator rejects large writes and messages that may need more.
-  // spare_bytes: the part that the store does not need for itself. It limits the pace of undoable removals.
+  // Reports the free disk space. The replicator rejects large writes and messages that may need more than
+  // `bytes`. `spare_bytes` is the part that the store does not need for compactions; it limits how fast a
+  // primary removes expired values.
   void SetFreeDiskBytes(uint64_t bytes, uint64_t spare_bytes) { node_.SetFreeDiskBytes(bytes, spare_bytes); }
-  // While the disk is short, the node gives up absent members, if it has the authority.
+  // While disk space is short, garbage collection stops waiting for absent members, if the node's Authority
+  // allows that.
   void SetDiskShort(bool is_short) { is_disk_short_ = is_short; }
 
   // Ends the group.
@@ -90,7 +103,7 @@ class Replicator {
   // begins, the version vector describes the committed data. After an error, use neither the replicator nor
   // the storage. The storage may consume the batch.
   absl::Status Commit(WriteBatch* batch, Storage* storage);
-  // False if the group has met a damaged index, so that Commit will fail.
+  // False if the group has found a corrupt index, in which case Commit will fail.
   bool CanCommit() { return data_.table()->collections()->status().ok(); }
   // Reports that everything in the store up to this version vector is on stable storage. Call it after each
   // fsync of the storage, with the version vector of the last commit before the fsync.

@@ -12,7 +12,7 @@ namespace {
 
 using testing::ReplicatorTest;
 
-// The event would not fit into B's memory, and replication would stop.
+// The batch would not fit into B's memory, so replication would stop.
 TEST_F(ReplicatorTest, RejectsABatchThatRenewsTooManyBytes) {
   ReportMemoryOfB(60 << 20);
   Proposal renewal;

@@ -1,4 +1,4 @@
-// An in-sync replica gets only whole events of its primary.
+// Tests that an in-sync replica receives only whole events (atomic batches) of its primary.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -12,7 +12,7 @@
 namespace lamppost::kv {
 namespace {
 
-// A is the primary, and B its in-sync replica. C is cut off at first.
+// A is the primary, and B its in-sync replica. C is partitioned away at first.
 class FollowerTest : public ::testing::Test {
  protected:
   static constexpr testing::NodeIndex kA = 0, kB = 1, kC = 2;
@@ -57,7 +57,7 @@ class FollowerTest : public ::testing::Test {
   size_t written_ = 0;
 };
 
-// Otherwise a link that always breaks in the middle of a large event would hold up all writes for good.
+// Otherwise a link that always breaks in the middle of a large event would block all writes forever.
 TEST_F(FollowerTest, RepeatedFramesAreNoProgressUntilThePeerTakesAWrite) {
   const auto furthest_after = [&](uint64_t frame) {
     cluster_.Run(kA, [&](Replicator* replicator) { replicator->exchange()->ReceiveReceipt(0, frame); });

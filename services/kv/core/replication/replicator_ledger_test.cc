@@ -1,4 +1,5 @@
-// The entries of lost elements, when clients write before the sweep has recorded them.
+// Tests the ledger entries of elements that lost a conflict, when clients write before the sweep has recorded
+// them.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -63,7 +64,7 @@ TEST_F(LostElementsTest, KeepsAnEndedFieldThatAClientOverwritesBeforeTheSweep) {
   EXPECT_EQ(LedgerAt(kB), Entries{"tea=1"});
 }
 
-// B's next write knows A's field, so A sees no conflict in it either.
+// B's next write has seen A's field, so A will not detect a conflict there. Only B can record the loss.
 TEST_F(LostElementsTest, KeepsAFieldThatLosesBeforeItsHeaderArrives) {
   Write(kA, PutField("tea", "1"));
   cluster_.Advance(100);

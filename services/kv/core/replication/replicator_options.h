@@ -16,24 +16,25 @@ namespace lamppost::kv {
 
 // Whether the store is exactly as the node's last process left it.
 enum class Continuity {
-  kUnknown,  // It may be an older copy, and other nodes may know writes that are missing here.
-  kProven,   // Nothing that ever left the node is missing.
+  kUnknown,  // The store may be an older copy, so other nodes may know writes that are missing here.
+  kProven,   // The store has every write that the node has ever sent or acknowledged.
 };
 
 // What the Lamport clock does before a client's write.
 enum class ClockKind {
   kLogical,  // Nothing: it counts events.
-  // It advances to the wall clock in microseconds (L. Lamport, "Time, Clocks, and the Ordering of Events in a
-  // Distributed System", 1978, section "Physical Clocks").
+  // The clock advances to the wall clock in microseconds (L. Lamport, "Time, Clocks, and the Ordering of
+  // Events in a Distributed System", 1978, section "Physical Clocks").
   kHybrid,
 };
 
 struct LedgerLimits {
   size_t entries_max = 250'000;            // Each record takes about Ledger::kIndexBytesForARecord of memory.
-  uint64_t bytes_max = uint64_t{1} << 30;  // Of the keys and values on the disk.
-  uint64_t group_bytes_max = uint64_t{128} << 20;  // The memory of the new entries of one group.
-  // An entry costs several times as much as its write, and no client was promised an undone write. So an undo
-  // adds no further entry once it has reached one of these two.
+  uint64_t bytes_max = uint64_t{1} << 30;  // The size of the ledger's keys and values on disk.
+  uint64_t group_bytes_max = uint64_t{128} << 20;  // The memory for the new entries of one group.
+  // A rollback adds no further entries once it has reached one of these two limits. The limits are low,
+  // because recording a write costs several times as much as the write itself, and because a rolled-back
+  // write was never acknowledged to a client.
   size_t undo_entries_max = 1000;
   uint64_t undo_bytes_max = uint64_t{16} << 20;
   // An entry expires at most this long after it was written or resolved, by its writer's wall clock.
@@ -45,8 +46,8 @@ struct ReplicatorOptions {
   std::string cluster;
   Shape shape = Shape::kCluster;
   std::vector<std::string> peer_addresses;  // The other members.
-  // The store takes the place of a damaged one. If it is empty, the node is filling even before a peer
-  // answers.
+  // The store replaces a corrupt one. If it is empty, the node starts in the state `filling`, even before a
+  // peer answers.
   bool replaces_store = false;
   uint64_t boot_id = 0;           // Random, different at each start.
   uint64_t incarnation_seed = 0;  // Random, for the low half of new incarnations.
@@ -54,41 +55,44 @@ struct ReplicatorOptions {
   Continuity continuity = Continuity::kUnknown;
   ClockKind clock = ClockKind::kLogical;
   Durability durability = Durability::kSync;  // See CommitPipeline.
-  uint64_t fsync_interval_ms = 1000;          // For the commits that no output waits for.
+  uint64_t fsync_interval_ms = 1000;          // How often to fsync commits that no output waits for.
 
-  // The node's --memory-bytes-max; 0: no limit. The smallest member determines Table::command_bytes_max.
+  // The node's --memory-bytes-max; 0: no limit. The smallest limit of all members determines
+  // Table::command_bytes_max.
   uint64_t memory_bytes_max = 0;
 
-  // How long to wait for the peers' answers about the stored incarnation.
+  // How long a starting node waits for its peers' answers before it decides on its incarnation.
   uint64_t incarnation_wait_ms = 2000;
-  uint64_t undecided_retry_ms = 100;  // How often the peers are greeted until then.
-  uint64_t heartbeat_ms = 250;        // A group greets each peer that was sent nothing for this long.
-  uint64_t relay_ms = 1000;           // If a peer lacks writes of another node for this long, relay them.
-  uint64_t refused_retry_ms = 500;    // How often a refused peer is greeted.
-  uint64_t answer_fresh_ms = 2000;    // Older answers do not count for convergence.
-  uint64_t absence_ms = 10'000;       // A node with a short disk waits this long for a silent peer.
+  uint64_t undecided_retry_ms = 100;  // How often to contact the peers until the incarnation is decided.
+  uint64_t heartbeat_ms = 250;  // Each peer gets a message at least this often, if necessary an empty one.
+  uint64_t relay_ms = 1000;     // If a peer lacks writes of another node for this long, relay them.
+  uint64_t refused_retry_ms = 500;  // How often to contact a peer whose link is refused.
+  uint64_t answer_fresh_ms = 2000;  // A peer whose latest answer is older counts as not answering.
+  // A node that is short of disk space stops waiting for a peer that has been silent this long.
+  uint64_t absence_ms = 10'000;
   uint64_t repair_after_ms = 2000;    // If contents differ for this long, repair them.
   uint64_t window_bytes = 4u << 20;   // Approximate limit of unanswered data for each peer.
   uint64_t chunk_bytes = 128u << 10;  // Approximate size of a catch-up chunk.
   // The size of the log of recent keys. A peer or watch that needs older writes has to scan all records.
   uint64_t log_bytes_max = 32u << 20;
-  // As in CatchUpOptions, for each peer that catches up.
+  // CatchUpOptions::visits_max and search_bytes_max for each peer that catches up.
   size_t search_visits_max = 10000;
   size_t search_bytes_max = 32u << 20;
-  // With this many keys, a node sends an empty peer a full Sync, which is faster than a catch-up.
+  // A node with at least this many keys sends an empty peer a full Sync, which is faster than a catch-up.
   uint64_t full_sync_keys_min = 10000;
-  size_t floor_entries_min = 3;  // Sessions omit finished incarnations once there are this many new ones.
-  // While a peer still has to answer, or under load, new writes are collected for this long or up to this
-  // size, so that they share a message and an fsync at the peer.
+  size_t floor_entries_min = 3;  // Sessions omit finished incarnations in batches of at least this many.
+  // While a peer has not answered the previous push, or under load, new writes are batched for this long or
+  // up to this size, so that they share one message and one fsync on the peer.
   uint64_t live_gather_ms = 5;
   uint64_t live_gather_bytes = 128u << 10;
-  uint64_t expiry_ms = 250;          // How often to search for expired values.
-  size_t element_visits_max = 1000;  // Elements that a group without writes sweeps, or any group recounts.
-  size_t expiries_max = 200;         // Values that a group without writes expires.
-  uint64_t undo_group_bytes = 4u << 20;  // A group undoes no further key once it has read this much.
-  size_t waiting_proposals_max = 10000;  // Writes that wait until the incarnation is decided.
+  uint64_t expiry_ms = 250;  // How often to search for expired values.
+  // How many elements a group without writes may sweep, and any group may recount.
+  size_t element_visits_max = 1000;
+  size_t expiries_max = 200;             // How many expired values a group without writes may remove.
+  uint64_t undo_group_bytes = 4u << 20;  // A group rolls back no further key once it has read this much.
+  size_t waiting_proposals_max = 10000;  // How many writes may wait for the incarnation to be decided.
   size_t requests_max = 200000;          // The number of stored request ids.
-  size_t held_replies_max = 10000;       // Writes that wait for other members.
+  size_t held_replies_max = 10000;       // How many writes may wait for further replicas.
   size_t index_page_bytes = 0;           // For tests; see PageTree. 0: each index chooses.
   LedgerLimits ledger;
   EvictionOptions eviction;

@@ -1,4 +1,5 @@
-// A node merges the writes of a lost store only if no client has written since, and then all at once.
+// Tests that a node merges the writes of a lost store only if no client has written since, and that it merges
+// them all at once.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -13,7 +14,8 @@
 namespace lamppost::kv {
 namespace {
 
-// Both nodes have counted to 100. A has added 1000 while B was down, and has then got a new disk.
+// Both nodes have a counter with the value 100. A has added 1000 while B was down, and has then got a new
+// disk.
 class ReplicatorRescueTest : public testing::ReplicatorTest {
  protected:
   static constexpr testing::NodeIndex kA = 0, kB = 1;

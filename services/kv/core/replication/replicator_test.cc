@@ -211,8 +211,8 @@ TEST_F(ReplicatorAcksTest, LimitsTheWritesThatWaitWhileTheNodeStarts) {
   EXPECT_TRUE(replies_.by_id.at(limit).ok());
 }
 
-// These replicators fsync after each group, but they answer a message before they know that its group has
-// been fsynced.
+// These replicators fsync after each group, but they build the answer to a message before that fsync, so the
+// answer does not report the write as durable yet.
 TEST_F(ReplicatorAcksFsyncTest, CountsOnlyReplicasThatHaveFsyncedTheWrite) {
   Propose(0, Put(1, "x", 2));
   Deliver();
@@ -230,7 +230,7 @@ TEST_F(ReplicatorAcksTest, WriteDoesNotConflictWithWritesOfItsSession) {
   const Timestamp first = replies_.by_id.at(1)->version;
   Proposal second = Put(2, "x", 1);
   second.session = {{first.origin, first.counter}};
-  Propose(0, Put(3, "warm", 1));  // Raises A's clock above B's, as the server would.
+  Propose(0, Put(3, "warm", 1));  // Raises A's clock above B's, as the server would for this session.
   while (cluster_.replicator(0).state().max_write <= first.counter) Propose(0, Put(3, "warm", 1));
   Propose(0, second);
   cluster_.MendAll();
@@ -259,7 +259,7 @@ TEST_F(ReplicatorAcksTest, ObtainableIsUnlimitedOnlyForCurrentIncarnations) {
   EXPECT_EQ(cluster_.replicator(0).ClusterWriteBound()->At(cluster_.replicator(1).me()), UINT64_MAX);
 }
 
-// Each write includes the causal context of the version that it replaces, and so the origins that earlier
+// Each write inherits the causal context of the version that it replaces, including the origins that earlier
 // sessions have invented.
 TEST_F(ReplicatorAcksTest, LimitsTheCausalContextAcrossManySessions) {
   for (uint64_t i = 0; i < 200; ++i) {
@@ -473,7 +473,7 @@ TEST_F(ReplicatorTest, ReplaysRequestsButWritesNothingWhileWritesAreRefused) {
   EXPECT_TRUE(recorder_.last_reply.ok());
 }
 
-// A peer's clock may be just below this node's limit. Following it must leave counters for the present group.
+// A peer's clock may be just below this node's limit. Following it must leave counters for the current group.
 TEST_F(ReplicatorTest, FollowsAPeersClockJustBelowItsOwnLimit) {
   for (uint64_t below = 0; below < 10; ++below) {
     SyncMessage greeting;
@@ -573,7 +573,7 @@ TEST_F(ReplicatorTest, StartsANewIncarnationIfAPeerHasItsLostWrites) {
 }
 
 TEST_F(ReplicatorTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
-  constexpr int kDamaged = 450;  // More than two groups process.
+  constexpr int kDamaged = 450;  // More than the expirer handles in two groups.
   const auto put = [&](const std::string& key) {
     Proposal proposal;
     proposal.operations.push_back({key, testing::PutText("v", Expiry::After(100))});
@@ -592,10 +592,10 @@ TEST_F(ReplicatorTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   EXPECT_GT(cluster_.NextTimeoutMs(0), 0u) << "no work must be left";
 }
 
-// Otherwise the driver would run one group after the other until there is space again.
+// Otherwise the driver would run groups in a busy loop until there is disk space again.
 TEST_F(ReplicatorTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
   Proposal proposal;
-  for (int i = 0; i < 300; ++i)  // More than one group expires.
+  for (int i = 0; i < 300; ++i)  // More than the expirer handles in one group.
     proposal.operations.push_back({"x" + std::to_string(i), testing::PutText("v", Expiry::After(60000))});
   cluster_.Run(0, [&](Replicator* replicator) { replicator->Propose(proposal); });
   Settle();
@@ -629,8 +629,8 @@ TEST_F(ReplicatorTest, SendsNoRequestTagWithoutARequestId) {
   }
 }
 
-// B has written nothing, but raises its counter so that it does not block the stable counter. Only B may know
-// that counter, so a session must not contain it.
+// B has written nothing, but raises its own counter so that it does not hold back the stable counter.
+// Possibly only B knows that counter, so a session must not contain it.
 TEST_F(ReplicatorTest, LastWritesContainsOnlyCountersOfWrites) {
   cluster_.Run(0, [](Replicator* replicator) {
     replicator->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});

@@ -148,7 +148,7 @@ class ReplicatorTraceTest : public ::testing::Test {
     }
     EXPECT_GT(ordered, all.size());
   }
-  // Checks that the vector clock of each receipt covers that of the sending.
+  // Checks that the vector clock of each receive event covers that of its send event.
   void ExpectReceiptsToFollowTheirSendings() {
     std::map<std::pair<std::string, uint64_t>, TracePoint> sendings;
     for (NodeIndex node = 0; node < 3; ++node) {
@@ -328,7 +328,7 @@ TEST_F(ReplicatorTraceTest, IgnoresTheContentsOfMessagesFromNonMembers) {
   }
 }
 
-// The clock observes the messages of a group together, but each receipt needs a counter of its own.
+// The clock observes the messages of a group together, but each receive event needs a counter of its own.
 TEST_F(ReplicatorTraceTest, GivesEachReceiptInAGroupItsOwnCounter) {
   StartTraces();
   cluster_.wire().clear();

@@ -1,4 +1,4 @@
-// The fence between two nodes, and the undo of a former primary's writes.
+// Tests the fence between two nodes, and the rollback of a former primary's writes.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -42,7 +42,8 @@ class UndoTest : public testing::ReplicatorTest {
   void Put(testing::NodeIndex node, std::string key, std::string text) {
     Write(node, std::move(key), testing::PutText(std::move(text)));
   }
-  // Undoes the writes that B lacks, and ends the fence. Returns the number of keys.
+  // Rolls back the writes on A that B is missing, and lets the nodes exchange writes again. Returns the
+  // number of rolled-back keys.
   size_t UndoAndRejoin() {
     absl::StatusOr<size_t> keys;
     cluster_.Run(kA, [&](Replicator* replicator) {
@@ -97,7 +98,8 @@ class RetryTest : public UndoTest {
     cluster_.Run(node, [&](Replicator* replicator) { replicator->Propose(proposal); });
     return recorder_.last_reply;
   }
-  // Returns the sum, with a star if it is that of an earlier attempt.
+  // Increments a counter with this request id. Returns the sum, followed by a star if it is the stored result
+  // of an earlier attempt.
   std::string Count(testing::NodeIndex node, std::string id) {
     const WriteResult result = Send(node, Request(std::move(id), "n", action::Increment{1})).value();
     return absl::StrCat(result.sum.value(), result.replayed ? "*" : "");
@@ -122,7 +124,7 @@ TEST_F(RetryTest, AnUndoForgetsOnlyTheIdsOfItsWrites) {
   EXPECT_EQ(Count(kA, "undone"), "3");
 }
 
-// The rounds lose each message of the catch-up in turn.
+// Each round of the loop loses a different message of the catch-up.
 TEST_F(RetryTest, ACatchUpBringsTheIdsOfReplacedVersionsTogetherWithTheirWrites) {
   for (int lost = 0; lost < 8; ++lost) {
     SetFence(kB, 2 + lost);
@@ -207,7 +209,7 @@ TEST_F(RetryTest, AnUndoneResolutionOpensItsConflictAgain) {
   EXPECT_EQ(recorder_.last_reply.value().resolved, 1u);
 }
 
-// Writes without an effect.
+// Tests the request ids of writes that have no effect.
 class OutcomeTest : public RetryTest {
  protected:
   static Proposal Take(std::string id, bool is_retry) {
@@ -296,7 +298,8 @@ TEST_F(OutcomeTest, AReplayReadsTheValueOnlyForACallerThatAsksForIt) {
   EXPECT_FALSE(Send(kA, renew("2", "absent", true)).value().value);
 }
 
-// A transaction decides before the node looks at its disk.
+// The transaction finds that it has nothing to write before the node checks its disk space. The request id
+// must still be stored.
 TEST_F(OutcomeTest, ARetryWhoseIdCannotBeStoredGetsThatRefusal) {
   Proposal retry = Request("id", "key", action::Delete());
   retry.transact = [](Transaction*) { return std::vector<Operation>(); };
@@ -309,7 +312,8 @@ TEST_F(OutcomeTest, ARetryWhoseIdCannotBeStoredGetsThatRefusal) {
   EXPECT_TRUE(Send(kA, retry).value().replayed);
 }
 
-// A full disk still takes the deletion. The Put would then run after it, when the client sends both again.
+// A full disk would still accept the deletion. If the client then sent both writes again, the Put would run
+// after the deletion.
 TEST_F(OutcomeTest, NoWriteOfAStreamRunsAfterARefusedOne) {
   std::vector<Proposal> stream = {Request("1", "key", testing::PutText("1")),
                                   Request("2", "key", action::Delete())};
@@ -334,7 +338,7 @@ class PairExpiryTest : public RetryTest {
   void SetDuty(testing::NodeIndex node, ExpiryDuty duty) {
     cluster_.Run(node, [&](Replicator* replicator) { replicator->pair()->SetExpiryDuty(duty); });
   }
-  // Nothing has expired before.
+  // Advances the clock past the TTL. No key expires before this call.
   void PassExpiries() {
     cluster_.Advance(kTtlMs);
     Settle();
@@ -510,7 +514,7 @@ TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
   EXPECT_EQ(keys, "a bc ended grpc d ");
 }
 
-// Each group undoes one key. A has deleted five keys and added one, and has begun to take that back.
+// Each group rolls back one key. A has deleted five keys and added one, and has begun to roll that back.
 class LargeUndoTest : public UndoTest {
  protected:
   LargeUndoTest() : UndoTest({.undo_group_bytes = 1}) {
@@ -555,7 +559,7 @@ TEST_F(LargeUndoTest, TakesSeveralCommitsAndServesNoClientMeanwhile) {
   ExpectWholeUndo();
 }
 
-// The node restarts without a fence, so only the undo keeps the writes from B.
+// The node restarts without a fence, so only the rollback keeps these writes from reaching B.
 TEST_F(LargeUndoTest, ContinuesAfterEachCrash) {
   int crashes = 0;
   for (; cluster_.replicator(kA).data().IsUndoing(); ++crashes) {
@@ -573,7 +577,7 @@ TEST_F(LargeUndoTest, ContinuesAfterEachCrash) {
   ExpectWholeUndo();
 }
 
-// B no longer gets the writes of A, whose store is then found damaged.
+// B no longer receives A's writes, and A's store is then found to be corrupt.
 class OwedWritesTest : public UndoTest {
  protected:
   OwedWritesTest() {

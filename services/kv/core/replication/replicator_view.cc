@@ -14,7 +14,8 @@ uint64_t ReplicatorView::StartDelayMs(uint64_t unix_us) const {
   return std::min(counter - unix_us, LamportClock::kBlock) / 1000 + 1;
 }
 
-// A node with a new disk is ready while it reaches no peer. Its version vector lacks the member then.
+// Readiness alone is not enough, because a node with a new, empty disk is ready while it reaches no peer.
+// Such a node is recognized by its version vector, which has no entry for the member.
 absl::Status ReplicatorView::CheckCanFill(const Identity& member) const {
   if (member.cluster != options().cluster)
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kClusterMismatch,

@@ -1,5 +1,6 @@
-// The read-only view of a Replicator, for hosts, reports and the fail-over. parts.h and the parts' headers
-// have the contracts that are missing here. Not thread-safe; a host uses it between inputs.
+// The read-only view of a Replicator, for hosts, status reports and Failover. Accessors without a comment are
+// documented in parts.h or in the header of their part. Not thread-safe; a host may use it between two
+// inputs.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICATOR_VIEW_H_
 
@@ -27,11 +28,12 @@ class ReplicatorView {
   Readiness readiness() const { return parts_.readiness(); }
   bool IsFilling() const { return parts_.IsFilling(); }
   std::optional<absl::Status> WriteRefusal() const { return parts_.WriteRefusal(); }
-  // Returns how long the host should wait before the first group. After a crash, a hybrid clock continues
-  // up to a second ahead of the wall clock, and its writes would beat later ones until then.
+  // Returns how long the host should wait before the first group. After a crash, a hybrid clock resumes up to
+  // a second ahead of the wall clock. Until the wall clock catches up, this node's writes would win against
+  // later writes of other nodes.
   uint64_t StartDelayMs(uint64_t unix_us) const;
 
-  // Its data.
+  // The node's data.
   const DataSet& data() const { return parts_.data; }
   const DataState& data_state() const { return data().state(); }
   const VersionVector& version_vector() const { return data().version_vector(); }
@@ -43,23 +45,26 @@ class ReplicatorView {
   const Undoer& undoer() const { return undoer_; }
   // The counter of this process's latest write of any kind; 0: none.
   uint64_t last_written_counter() const { return parts_.writer.last_written_counter(); }
-  // The approximate size of all versions that this process has written. A small amendment of a large value
-  // writes all of it, and a group keeps its versions in memory. Includes the undo log.
+  // The approximate total size of all versions that this process has written, including the undo log's
+  // copies. It shows how much memory a group uses: a small amendment of a large value writes the whole value,
+  // and a group keeps its versions in memory.
   uint64_t written_bytes() const { return parts_.sender.added_bytes() + parts_.writer.replaced_bytes(); }
 
-  // Its peers.
+  // The node's peers.
   const Membership& members() const { return parts_.members; }
   const std::vector<Peer>& peers() const { return members().peers(); }
   const std::vector<HeldReplies::HeldReply>& held_replies() const { return parts_.held_replies.replies(); }
   bool IsCongested() const { return parts_.sender.IsCongested(); }
   uint64_t furthest_frame() const { return parts_.receiver.furthest_frame(); }
   bool Converged() const;
-  // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
-  // present incarnations can still write, so their counters are UINT64_MAX. Unset if a member has not
-  // answered recently or lacks part of its data, because it may have further writes.
+  // Returns, for each incarnation, the highest counter that any member has or can ever have. A session above
+  // this bound contains lost writes. Current incarnations can still write, so their counters are UINT64_MAX.
+  // Returns nullopt if a member has not answered recently or is missing part of its data, because writes
+  // above the bound may then exist.
   std::optional<VersionVector> ClusterWriteBound() const;
-  // Whether a damaged member may rely on this node's data, provided that it is intact. Errors as for
-  // CheckReady; FAILED_PRECONDITION (CLUSTER_MISMATCH, MEMBER_UNKNOWN).
+  // Checks whether a member with a corrupt store could get a complete copy from this node, provided that this
+  // node's own data is intact. Returns the errors of CheckReady, and FAILED_PRECONDITION (CLUSTER_MISMATCH,
+  // MEMBER_UNKNOWN).
   absl::Status CheckCanFill(const Identity& member) const;
 
  private:

@@ -37,10 +37,9 @@ absl::StatusOr<bool> Rescuer::Receive(RescuePart part) {
 absl::Status Rescuer::Hold(RescuePart part) {
   if (part.number == 0) held_ = {.id = part.id};
   if (part.id != held_.id || part.number != held_.parts) {
-    return MakeError(
-        absl::StatusCode::kAborted, reasons::kRescueInterrupted,
-        "cannot go on with the rescue: the node has dropped its beginning, because of a restart, "
-        "a long pause or another rescue; run the command again");
+    return MakeError(absl::StatusCode::kAborted, reasons::kRescueInterrupted,
+                     "cannot continue the rescue: the node has discarded the first part, because of a "
+                     "restart, a long pause or another rescue; run the command again");
   }
   ++held_.parts;
   held_.added_ms = group_.now_ms;
@@ -50,13 +49,14 @@ absl::Status Rescuer::Hold(RescuePart part) {
   return absl::OkStatus();
 }
 
-// The end counts as the write of a client, because another store would not know these writes either.
+// A finished rescue counts as a client write (DataState::client_writes). That prevents a later rescue of
+// another store, whose version vector would not cover the rescued writes.
 absl::Status Rescuer::Merge(SyncMessage message, RescuedWrites writes) {
   writer_.EndEvent();
   parts_.CompareOwnWrites(message.to.At(node_.me()));
   if (message.to.NewestIncarnation(options_.node_id) > node_.me().incarnation) {
     data_.AddIncarnation({options_.node_id, message.to.NewestIncarnation(options_.node_id)});
-    parts_.StartNewIncarnation("a rescued store has a newer one");
+    parts_.StartNewIncarnation("a rescued store has a newer incarnation");
   }
   for (Proposal& proposal : writes.rewrites) {
     if (absl::Status status = Rewrite(std::move(proposal)); !status.ok()) return status;
@@ -72,7 +72,7 @@ absl::Status Rescuer::Merge(SyncMessage message, RescuedWrites writes) {
   if (is_complete) data_.NoteClientWrite(data_.AddEmptyEvent());
   if (refusal == Refusal::kNone) return absl::OkStatus();
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   "cannot rescue: the store of this node is damaged, too; see its log");
+                   "cannot rescue: the store of this node is also corrupt; see its log");
 }
 
 absl::Status Rescuer::Rewrite(Proposal proposal) {
@@ -84,13 +84,16 @@ absl::Status Rescuer::Rewrite(Proposal proposal) {
   return proposer_.WriteUnchecked(std::move(proposal)).status();
 }
 
-// Suppose that clients have written since the store lost contact. The nodes no longer wait for that store, so
-// they may have collected the tombstones of finished jobs, and folded the sums to which it has added. Even
-// otherwise, both sides may have taken the same job. So the store has to know all writes of clients.
+// The version vector of the rescued store must cover all client writes that this node has. Suppose that
+// clients have written since the store lost contact. The nodes no longer wait for that store, so they may
+// have collected the tombstones of keys that the store still holds, or folded the parts of a counter value
+// that the store has incremented further (increments.h). And in any case, the store and the other nodes may
+// have popped the same job from a queue.
 //
-// Suppose that the node adopted the vector while a member had a write that is unreadable in the store. No
-// catch-up would bring that write any more. Only the store's own node may be absent, because any new store of
-// it has got its data from the others.
+// No member may have more of the store's writes than this node. Suppose that this node adopted the store's
+// version vector while a member had a write that is unreadable in the store. No catch-up would ever bring
+// that write here. So every member must answer, except for the store's own node: any new store of that node
+// got its data from the other members.
 absl::Status Rescuer::Check(const SyncMessage& message) const {
   if (!node_.IsDecided()) return CheckReady(Readiness::kStarting);
   if (data_.IsUndoing()) return CheckReady(Readiness::kFilling);
@@ -103,15 +106,15 @@ absl::Status Rescuer::Check(const SyncMessage& message) const {
                         "cannot rescue: a version or the version vector is invalid");
   if (!data_.state().client_writes.IsCoveredBy(message.to)) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRescueTooLate,
-                     "cannot rescue: clients have made writes that the store does not know, so a merge may "
-                     "not be exact; 'lamppost rescue' saves the keys in a file instead");
+                     "cannot rescue: clients have made writes that the store does not know, so a merge could "
+                     "give wrong results; 'lamppost rescue' saves the keys in a file instead");
   }
   for (const auto& [origin, counter] : message.to) {
     if (counter <= data_.version_vector().At(origin)) continue;
     if (!members_.IsKnown(origin.node_id) && !members_.IsRemoved(origin.node_id)) {
       return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberUnknown,
                        absl::StrCat("cannot rescue: the store has writes of ", Printable(origin.node_id),
-                                    ", which this node has never met; use 'rescue --all' and 'load'"));
+                                    ", which this node has never known; use 'rescue --all' and 'load'"));
     }
     for (const Peer& peer : members_.peers()) {
       if (peer.is_retired()) continue;

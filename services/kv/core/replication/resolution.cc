@@ -21,7 +21,7 @@
 namespace lamppost::kv {
 namespace {
 
-// The entries that one event can resolve.
+// The number and total size of the ledger entries that one event can resolve.
 constexpr size_t kResolvedMax = 1000;
 constexpr size_t kResolvedBytesMax = size_t{2} << 20;
 
@@ -35,12 +35,13 @@ bool CountFromSameBase(const Version& a, const Version& b) {
   return of_a.increments.Any() && of_b.increments.Any() && of_a.cutoff.base == of_b.cutoff.base;
 }
 
-// Whether the request has to choose between two adjacent entries.
+// Whether two adjacent entries of one key are alternatives, so that the request is ambiguous unless it
+// selects one of them.
 //
-// | the request                       | two entries of one key exclude each other                     |
-// | names an element, or a new value  | unless they concern the same element, or both the whole key   |
-// | keeps the winner                  | never                                                         |
-// | keeps the loser                   | unless both concern elements, or are counters of one base     |
+// | the request                      | two entries of one key exclude each other                          |
+// | names an element, or a new value | unless both concern the same element, or both the whole key        |
+// | keeps the winner                 | never                                                              |
+// | keeps the loser                  | unless both concern elements, or are counters with the same base   |
 bool ExcludeEachOther(const ResolutionRequest& request, const Conflict& a, const Conflict& b) {
   if (a.key != b.key) return false;
   if (request.field || request.keep == Resolution::kOtherValue) return !IsSamePlace(a, b);
@@ -55,7 +56,8 @@ bool Selects(const ResolutionRequest& request, const Conflict& conflict) {
          (!request.field || (conflict.field && LabelOf(conflict) == *request.field));
 }
 
-// Returns the value that the unexpired losers of one place have together, with the expiry of the latest one.
+// Combines the unexpired losers of one key or element into one version, which has the expiry of the latest
+// loser. Returns nullopt if all have expired.
 std::optional<Version> MergeLosers(absl::Span<const Conflict> conflicts, uint64_t now_unix_ms) {
   std::optional<Version> merged;
   for (const Conflict& conflict : conflicts) {
@@ -83,12 +85,14 @@ bool HasWinner(const Conflict& conflict, Table* table, Transaction* transaction)
     return present->value.kind == conflict.kind &&
            transaction->Open(conflict.key, conflict.kind)->Find(*conflict.field) == winner.value;
   }
-  // A header does not show whether its elements have changed. The transaction has just read the key.
+  // Equal collection headers do not prove equal elements, so also compare the timestamps. Find cannot fail,
+  // because the transaction has just read the key.
   return present->value == winner.value &&
          (!winner.IsHeader() || LatestContent(**table->Find(conflict.key)).timestamp == winner.timestamp);
 }
 
-// Gives the key or element of a conflict a value, or none. An element changes the expiry only of a new key.
+// Sets the key or element of a conflict to `value`, or deletes it if `value` is unset. For an element,
+// `expires_unix_ms` applies only if the write creates the key.
 void WriteValue(const Conflict& conflict, const std::optional<Value>& value, uint64_t expires_unix_ms,
                 Transaction* transaction) {
   const std::string& key = conflict.key;
@@ -134,7 +138,8 @@ class Resolver {
         table_(table),
         transaction_(table->store(), table, now_unix_ms) {}
 
-  // Takes the entries in the order of Ledger::VisitOpen. Returns whether it needs further ones.
+  // Processes one entry; call it in the order of Ledger::VisitOpen. Returns whether to continue with the next
+  // entry.
   bool Visit(const std::string& stored_key) {
     if (absl::StartsWith(stored_key, start_)) transaction_.Fail(Read(stored_key));
     return transaction_.status().ok() && !is_full_;
@@ -167,7 +172,8 @@ class Resolver {
     const size_t count = resolved_.size() + place_.size();
     is_full_ =
         count > 0 && (count == kResolvedMax || resolved_bytes_ + place_bytes_ + bytes > kResolvedBytesMax);
-    // The losers of one place stay together, unless they fill the whole event.
+    // Resolve the losers of one key or element together. If they do not fit, leave them all for the next
+    // request, unless they alone fill the event.
     if (is_full_ && !resolved_.empty()) place_.clear();
     if (is_full_) return absl::OkStatus();
     place_.push_back(*std::move(conflict));
@@ -175,8 +181,10 @@ class Resolver {
     return absl::OkStatus();
   }
 
-  // A client that has not named a value has not seen its present state either. So it replaces only the
-  // winner. A request for one key fails if that key has another type.
+  // Whether the loser may overwrite the current value. A client that has named the key or element may
+  // overwrite any value. A client that has selected a prefix, or all elements of a key, has not seen each
+  // current value, so the loser may overwrite only the conflict's winner. If a request for one key finds that
+  // key with another type, this function returns true so that WriteValue reports the error.
   bool MayReplace(const std::vector<Conflict>& place) {
     const Conflict& first = place.front();
     const bool is_named = !first.field || request_.field || request_.loser;
@@ -185,7 +193,8 @@ class Resolver {
                           [&](const Conflict& each) { return HasWinner(each, table_, &transaction_); });
   }
 
-  // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
+  // Resolves the entries in place_. A winner that is kept is not written again, because that new write would
+  // overwrite concurrent writes, such as the deletion of a user's login token.
   void ResolvePlace() {
     std::vector<Conflict> place = std::exchange(place_, {});
     const size_t bytes = std::exchange(place_bytes_, 0);
@@ -206,28 +215,27 @@ class Resolver {
   }
 
   const ResolutionRequest& request_;
-  const std::string start_;  // Of the stored keys.
+  const std::string start_;  // The prefix of the stored keys of the selected entries.
   Table* const table_;
   Transaction transaction_;
-  std::vector<Conflict> place_;  // The latest entries, which concern one key or element.
+  std::vector<Conflict> place_;  // The latest entries, which all concern the same key or element.
   size_t place_bytes_ = 0;
   std::vector<Conflict> resolved_;
   size_t resolved_bytes_ = 0;
-  size_t spared_ = 0;  // Entries that stay open.
+  size_t spared_ = 0;  // The number of selected entries that stay open.
   bool is_full_ = false;
 };
 
 absl::Status NothingToResolve(const ResolutionRequest& request, size_t spared) {
   const std::string scope = absl::StrCat(request.is_prefix ? "with the prefix " : "of key ",
                                          Printable(request.key.substr(0, kKeyBytesMax)));
-  return MakeError(
-      absl::StatusCode::kNotFound, reasons::kConflictUnknown,
-      spared == 0
-          ? absl::StrCat("the ledger has no open conflict ", scope, request.field ? " for this element" : "",
-                         request.loser ? " with this loser" : "")
-          : absl::StrCat(spared, spared == 1 ? " conflict stays" : " conflicts stay",
-                         " open, because the value or its type has changed since; to replace it all the "
-                         "same, name the key and the field or loser"));
+  return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
+                   spared == 0 ? absl::StrCat("the ledger has no open conflict ", scope,
+                                              request.field ? " for this element" : "",
+                                              request.loser ? " with this loser" : "")
+                               : absl::StrCat(spared, spared == 1 ? " conflict stays" : " conflicts stay",
+                                              " open, because the value or its type has changed since; to "
+                                              "replace it anyway, name the key and the field or loser"));
 }
 
 }  // namespace

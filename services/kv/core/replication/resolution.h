@@ -21,12 +21,13 @@ struct PlannedResolution {
   bool has_more = false;  // Further selected conflicts are open.
 };
 
-// Plans the write for a request with a ResolutionRequest. Its causal context includes both versions of each
-// conflict, even if they have not arrived here.
+// Plans the write for a proposal that has a ResolutionRequest. The write's causal context includes both
+// versions of each conflict, even if these versions have not arrived on this node.
 //
-// A restored element returns under its old name, so a list or stream has it at its old position. Several
-// losers of one element, or of one counter, are merged first. A request for a prefix, or for all elements of
-// a key, leaves the conflicts open whose values have changed since.
+// A restored element gets its old name again, so in a list or stream it returns to its old position. Several
+// losers of one element, or of one counter, are first combined into one value. A request for a prefix, or for
+// all elements of a key, skips the conflicts whose key or element no longer has the winner's value; these
+// conflicts stay open.
 //
 // NOT_FOUND (CONFLICT_UNKNOWN): no such open entry can be resolved. UNAVAILABLE (SESSION_AHEAD): this node is
 // behind the client's session, so the entry may still arrive. FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key

@@ -11,25 +11,27 @@ namespace {
 
 // A push ends after the write that reaches this size.
 constexpr uint64_t kPushBytesMax = uint64_t{1} << 20;
-// After a push with this many writes, the node counts as busy. It then gathers writes even for peers that
-// have answered, because a message costs as much as tens of writes.
+// After a push with this many writes, the node counts as busy. The node then batches writes even if all peers
+// have answered the previous push, because one message costs as much as tens of writes.
 constexpr size_t kBusyPushWrites = 8;
 constexpr size_t kReservedWritesMax = 1024;
-// The size of a message that is read in the background, as a multiple of `chunk_bytes`. Its receiver is far
-// behind, so fewer fsyncs matter more than short commits.
+// The size of a message that is read in the background, as a multiple of `chunk_bytes`. The receiver of such
+// a message is far behind, so fewer fsyncs matter more than short commits.
 constexpr uint64_t kBackgroundChunks = 4;
-// The limits of the backlog, as multiples of `window_bytes`. Beyond the first one, it keeps only the pushes
-// that a follower has not confirmed.
+// The next three limits of the backlog are multiples of `window_bytes`. Beyond this first limit, the backlog
+// keeps only the pushes that the replica has not confirmed.
 constexpr uint64_t kBacklogWindows = 4;
-// Clients wait. One window of the unconfirmed pushes is already on its way.
+// Beyond this limit, client writes wait. The limit is one window above kBacklogWindows, because one window of
+// the unconfirmed pushes is already in flight.
 constexpr uint64_t kCongestedWindows = kBacklogWindows + 1;
-// The backlog drops unconfirmed pushes, too. Only writes that cannot wait, such as merges, fill it so far.
+// Beyond this limit, the backlog drops even unconfirmed pushes. Only writes that cannot wait, such as the
+// combined versions that Reconciler writes, can fill the backlog that far.
 constexpr uint64_t kOverfullWindows = 2 * kBacklogWindows;
 
-// After this time, a peer that was too small gets another chance. Later writes may have replaced most of the
-// large event.
+// If a peer has too little memory for a large event, the node tries again after this time. By then, later
+// writes may have overwritten most of the event.
 constexpr uint64_t kWithholdMs = 300'000;
-// For Table::NoteProgress.
+// The amount of work that one entry counts for in Table::NoteProgress.
 constexpr size_t kStepsForAnEntry = 8;
 
 // Moves the entries of a chunk into a message for the peer.
@@ -103,8 +105,9 @@ void Sender::SendChunk(Peer* peer, SyncMessage message, uint64_t bytes) {
   peer->mutable_link()->RecordChunk(bytes);
 }
 
-// Returns whether the peer is too small for these entries, or recently was for others. No command makes so
-// large an event while the peer is a member with its present memory.
+// Refuses the peer and returns true if it has too little memory for these entries, or recently had too little
+// memory for other entries. The size of a command is limited by the member with the least memory, so this
+// happens only if the peer joined or lowered its limit after the event was written.
 bool Sender::RefuseIfTooSmall(Peer* peer, absl::Span<const KeyedVersion> entries) {
   const uint64_t bytes_max = peer->report().memory_bytes_max;
   if (const uint64_t bytes = MemoryBytesOf(entries); bytes_max != 0 && bytes > bytes_max)
@@ -115,7 +118,7 @@ bool Sender::RefuseIfTooSmall(Peer* peer, absl::Span<const KeyedVersion> entries
 }
 
 // Requests an answer from a peer that was sent nothing for a while. If the peer has been sent all writes of
-// this node, also announces its latest counter.
+// this node, also announces this node's latest counter.
 void Sender::Heartbeat(Peer* peer) {
   const OutgoingLink& link = peer->link();
   if (!link.IsUp()) return;
@@ -178,7 +181,7 @@ void Sender::CompletePush() {
   own_bytes_ = 0;
 }
 
-// The peers get the collected writes from the store.
+// Discards the collected writes and the backlog. The peers get those writes from the store, in a catch-up.
 void Sender::StartIncarnation() {
   own_writes_.clear();
   own_requests_.clear();
@@ -205,7 +208,8 @@ void Sender::AwaitFence(Peer* peer) {
   link.IgnoreAnswersInFlight();
 }
 
-// Returns the counter up to which the follower has this node's writes, or UINT64_MAX without a follower.
+// Returns the counter up to which the joining or in-sync replica has this node's writes, or UINT64_MAX if
+// there is no such replica.
 uint64_t Sender::ConfirmedByFollower() const {
   for (const Peer& peer : peers()) {
     if (peer.follower_state() != FollowerState::kOut) return peer.report().version_vector.At(node_->me());
@@ -231,7 +235,8 @@ bool Sender::IsPushDue(bool is_awaited) const {
   if (own_bytes_ >= options_.live_gather_bytes) return true;
   if (group_->now_ms - last_push_ms_ >= options_.live_gather_ms) return true;
   if (last_push_writes_ >= kBusyPushWrites && !is_awaited) return false;
-  // A peer runs two fsyncs at a time, so an awaited write need not wait for the answer to one earlier push.
+  // A peer can run two fsyncs in parallel. So if a client's reply waits for this push, the push may be sent
+  // while one earlier push is still unanswered.
   const size_t unanswered_max = is_awaited ? 1 : 0;
   return std::none_of(peers().begin(), peers().end(), [&](const Peer& peer) {
     return peer.link().IsLive() && peer.link().window().messages() > unanswered_max;
@@ -258,8 +263,9 @@ void Sender::PushWrites(bool is_awaited) {
   }
 }
 
-// Keeps the pushes that a peer has not been sent, or a follower has not confirmed. Beyond the limits, the
-// slowest peers get them from the store instead.
+// Keeps only the pushes that some peer has not been sent, or that the replica has not confirmed. Beyond the
+// backlog's limits, the oldest pushes are dropped anyway, and the slowest peers get those writes from the
+// store.
 void Sender::TrimBacklog() {
   uint64_t sent = UINT64_MAX;
   for (const Peer& peer : peers()) {
@@ -278,7 +284,8 @@ void Sender::TrimBacklog() {
   LAMPPOST_CHECK(!backlog_.empty() || backlog_bytes_ == 0, "an empty backlog has no bytes");
 }
 
-// The largest push does not count, so that a client's write fits whatever its size.
+// The largest push does not count towards the limit, so that one client write of any size fits into the
+// backlog.
 bool Sender::IsBacklogOverfull() const {
   const uint64_t bytes_max = kOverfullWindows * options_.window_bytes;
   return backlog_bytes_ > bytes_max && std::none_of(backlog_.begin(), backlog_.end(), [&](const Push& push) {
@@ -299,20 +306,21 @@ uint64_t Sender::NextTimeoutMs() const {
   return options_.live_gather_ms - std::min(waited_ms, options_.live_gather_ms);
 }
 
-// | refusal in the answer     | condition                             | the link                           |
-// | any from a member         | the peer has another fence            | probes                             |
-// | other fence               | the fences have become equal          | as for a gap                       |
-// | none                      | the peer has no incarnation yet       | stays; a later greeting asks again |
-// | none                      | not replicating, or a new incarnation | resumes                            |
-// | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
-// | gap, other incarnation    | the first such answer                 | rewinds and resumes                |
-// | busy                      | the first such answer                 | postpones its catch-up             |
-// | fenced                    |                                       | stays; Exchange reacts             |
-// | unknown member or process | the connection is new                 | probes                             |
-// | storage                   |                                       | is refused, but gets tombstones    |
-// | any other                 |                                       | is refused                         |
+// | refusal in the answer       | condition                             | the link                          |
+// | any with ImpliesMembership  | the peer has a different fence        | returns to kProbing               |
+// | kOtherFence                 | the fences have since become equal    | reacts as for kGap                |
+// | kNone                       | the peer has no incarnation yet       | stays; a later message asks again |
+// | kNone                       | not replicating, or a new incarnation | resumes sending                   |
+// | kGap, kOtherIncarnation     | the peer has no incarnation yet       | returns to kProbing               |
+// | kGap, kOtherIncarnation     | the first such answer                 | rewinds, and resumes sending      |
+// | kBusy                       | the first such answer                 | postpones its catch-up            |
+// | kFenced                     |                                       | stays; Exchange reacts            |
+// | unknown member or process   | the connection is new                 | returns to kProbing               |
+// | kStorage                    |                                       | is refused; sends EarlyTombstones |
+// | any other                   |                                       | is refused                        |
 //
-// All messages in flight meet the same gap or the same busy peer, so only the first of these answers counts.
+// All messages in flight run into the same gap or the same busy peer, so the link reacts only to the first of
+// these answers.
 void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving) {
   Peer& peer = *members_->mutable_peer(index);
   OutgoingLink& link = *peer.mutable_link();
@@ -351,11 +359,12 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
     case Refusal::kUnknownMember:
     case Refusal::kNotAMember:
     case Refusal::kNotAtAddress:
-      // A peer learns through its own link which process this is, which takes a moment after a start.
+      // The peer verifies this process through its own link to this node, which takes a moment after a start.
+      // So keep probing at first.
       if (group_->now_ms - link.up_since_ms() < options_.incarnation_wait_ms) return link.BecomeProbing();
       return members_->Refuse(&peer, ToString(answer.refusal));
     case Refusal::kStorage:
-      link.IgnoreAnswersInFlight();  // They report the gap that this message has left.
+      link.IgnoreAnswersInFlight();  // Those answers would only report the gap left by this refusal.
       return members_->Refuse(&peer, ToString(answer.refusal));
     case Refusal::kDuplicateNodeId:
       link.RecordDuplicate(group_->now_ms);
@@ -365,8 +374,9 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
   }
 }
 
-// Continues after the peer's latest answer: with pushes for an in-sync replica, and otherwise with a
-// catch-up. If that replica also lacks writes of other nodes, ConsiderRelay notices it.
+// Resumes sending from the peer's latest answer: with pushes if the peer is an in-sync replica and the
+// backlog suffices, and otherwise with a catch-up. If that replica is also missing writes of other nodes,
+// ConsiderRelay sends them later.
 void Sender::Resume(Peer* peer) {
   if (RefuseIfTooSmall(peer)) return;
   const VersionVector& known = peer->report().version_vector;
@@ -401,21 +411,25 @@ void Sender::RestartCatchUps() {
   }
 }
 
-// Lets the driver read the next chunk while it processes other groups.
+// Lets the driver read the next chunk on another thread while further groups are processed.
 template <typename Scan>
 void Sender::ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max) {
   group_->output.reads.push_back(scan->ReadNext(bytes_max));
 }
 
-// Call it when a round opens. The peer stores ids only at the end of a round, so the progress of an
-// interrupted one does not count. It also stores only those that the round covers, and a resumed full Sync
-// covers no more than its first snapshot. Only the nodes of a pair have a fence.
+// In a pair (fence() is not 0), queues the request ids of the writes that the peer is missing. Call it when a
+// round opens.
+//
+// The peer stores the ids only at the end of a round, so all ids of an interrupted round have to be sent
+// again. The peer also stores only the ids of writes that the round covers. A resumed full Sync covers no
+// more than its first snapshot, so the next round sends the ids of later writes again.
 void Sender::QueueRequests(Peer* peer) {
   if (node_->fence() == 0) return;
   OutgoingLink::RequestQueue& queue = *peer->mutable_link()->mutable_requests();
   queue.covered.RaiseAll(peer->report().version_vector);
   for (RequestRecord& request : data_->requests()->NotCoveredBy(queue.covered)) {
-    // A record from an unfinished catch-up lacks a part of its result, and would replace the complete one.
+    // Skip a record that this node has only from an unfinished catch-up. Such a record lacks a part of the
+    // write's result, and would overwrite the peer's complete record.
     if (data_->version_vector().Covers(request.version)) queue.unsent.push_back(std::move(request));
   }
   queue.covered.RaiseAll(peer->link().IsFullSync() ? peer->link().full_sync().to() : data_->version_vector());
@@ -445,8 +459,8 @@ bool Sender::SendRequests(Peer* peer) {
 
 // Sends the next chunk to a peer that catches up, if its window has room.
 //
-// The first chunk of a round is always read here. If it is also the last one, hardly any write comes in
-// between, and the peer becomes live.
+// The first chunk of a round is always read synchronously. If it is also the last chunk, hardly any new write
+// can occur during the round, so the backlog has all later writes and the link enters kLive.
 void Sender::ContinueCatchUp(Peer* peer) {
   OutgoingLink& link = *peer->mutable_link();
   if (link.state() != LinkState::kCatchingUp || !MaySendChunk(*peer)) return;
@@ -454,8 +468,8 @@ void Sender::ContinueCatchUp(Peer* peer) {
   if (!link.HasOpenRound()) {
     // The GC watermark may have risen since the catch-up was requested.
     if (NeedsFull(*peer)) return BeginCatchUp(peer, {});
-    // Partially synced versions are included once. Otherwise, with many of them and a steady load, each round
-    // would repeat them and cause another round.
+    // Partially synced versions are sent in only one round. If each round repeated many of them, it would
+    // take so long that, under a steady load, the backlog would overflow and another round would be needed.
     const bool has_partial = link.HasJustSentPartial(data_->partially_synced_count());
     link.OpenRound({.scan = ScanFrom(link.NextRoundStart(), /*sends_partial=*/!has_partial),
                     .partial = data_->partially_synced_count(),
@@ -477,14 +491,16 @@ void Sender::ContinueCatchUp(Peer* peer) {
     SendChunk(peer, std::move(message), chunk->bytes);
   }
   if (chunk->last) return FinishRound(&link, VersionVector(round->scan().to()));
-  // The reader pauses after each message, so small ones leave more of the machine to the clients.
+  // The background reader pauses after each message. So while clients are writing, the messages are kept
+  // small, which causes more pauses and leaves the clients more CPU time.
   const bool clients_write = group_->now_ms - last_push_ms_ < options_.heartbeat_ms;
   if (link.TakeBackgroundRead())
     ReadInBackground(round, (clients_write ? 1 : kBackgroundChunks) * options_.chunk_bytes);
 }
 
-// At the start of a group, the store contains exactly what is committed. Only this node's idle counter may
-// have changed, which does not concern any entries.
+// Opens a catch-up from `from` to the current version vector. At the start of a group, the store matches that
+// version vector. The only exception is AdvanceIdleVersionVector, which raises a counter without writing any
+// version.
 std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial) const {
   VersionVector to = data_->version_vector();
   CatchUpOptions options;
@@ -497,8 +513,8 @@ std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial
   return std::make_unique<CatchUp>(data_->Snapshot(), std::move(from), std::move(to), std::move(options));
 }
 
-// The peer gets the writes that were committed meanwhile from the backlog or, if it no longer contains all of
-// them, in another round.
+// Ends a round. The peer gets the writes that were committed during the round from the backlog or, if the
+// backlog no longer has all of these writes, in another round.
 void Sender::FinishRound(OutgoingLink* link, const VersionVector& to) const {
   if (link->own_sent() < backlog_start_) {
     link->BeginNextRound(to);
@@ -508,16 +524,17 @@ void Sender::FinishRound(OutgoingLink* link, const VersionVector& to) const {
 }
 
 void Sender::GiveUpReading(Peer* peer, const absl::Status& why) {
-  // The peer asks again and again, but one line in the log is enough.
+  // The catch-up is retried again and again, so log only the first failure.
   if (!peer->needs_unreadable_data())
-    group_->Note(absl::StrCat("cannot read the data for peer ", peer->node_id(), ": ", why.message()));
+    group_->Note("cannot read the data for a peer",
+                 {{"peer", std::string(peer->node_id())}, {"error", std::string(why.message())}});
   peer->set_needs_unreadable_data(true);
   peer->mutable_link()->BecomeRefused(std::string(why.message()));
 }
 
 // Relays writes of other nodes. A peer normally gets them from their origin. If the peer still lacks writes
-// that this node had one period ago, and has received none of that origin since then, the origin may be down
-// or disconnected.
+// that this node had one period ago, and has received no write of that origin since then, the origin may be
+// down or disconnected.
 void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   const OutgoingLink& link = peer->link();
   const RelayCheck& previous = link.relay_check();
@@ -526,18 +543,20 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   bool lacks = false;
   for (const auto& [origin, counter] : previous.own) {
     if (origin == node_->me()) continue;
-    // A busy primary answers late. It must not get its own large event back for that.
+    // Do not relay a peer's own writes back to it just because its report is outdated. For example, a primary
+    // that is busy with a large event answers late, and would get that event back.
     if (origin == peer->origin() && !members_->IsAnswering(*peer)) continue;
     const uint64_t known = peer->report().version_vector.At(origin);
-    // For this node's own previous incarnations, `incoming` also includes partially synced writes, which no
-    // node may be sending.
+    // Ignore `incoming` for this node's earlier incarnations. For these origins, `incoming` also includes
+    // partially synced writes, so it does not prove that any node is still sending.
     const bool is_catching_up =
         origin.node_id != options_.node_id && peer->report().incoming.At(origin) > known;
     const bool is_receiving_them = is_catching_up || known > previous.peer.At(origin);
     lacks |= std::max(known, link.fully_synced().At(origin)) < counter && !is_receiving_them;
   }
-  // Versions that no version vector covers are invisible in the comparison above. While this node is
-  // filling, they may be parts of atomic batches.
+  // The comparison above misses partially synced versions, because no version vector covers them. So relay
+  // these versions, too, except while this node is in the state `filling`, when they may be parts of atomic
+  // batches.
   const bool has_partial = data_->HasPartiallySynced() && !data_->state().filling;
   lacks |= has_partial && link.partial_sent() < data_->partially_synced_count() && !is_receiving;
   peer->mutable_link()->RecordRelayCheck(
@@ -551,7 +570,8 @@ bool Sender::AreEarlyTombstonesDue(const Peer& peer) const {
          !node_->state().removed && !NeedsFull(peer);
 }
 
-// Each message is complete by itself, and leads from the peer's version vector to the same one.
+// Each message stands on its own. Its `from` and `to` are both the peer's version vector, so it does not
+// raise that vector.
 void Sender::SendEarlyTombstones(Peer* peer) {
   EarlyTombstones* const tombstones = peer->mutable_link()->mutable_early_tombstones();
   const VersionVector& known = peer->report().version_vector;
@@ -568,8 +588,9 @@ void Sender::SendEarlyTombstones(Peer* peer) {
   tombstones->RecordSent(peer->link().window().last_sequence());
 }
 
-// A full Sync splits atomic batches. That is harmless only at a peer without writes of other nodes, which
-// rejects reads until it has all data (Parts::IsFilling).
+// Whether the peer is empty and this node has so many keys that a full Sync is faster than a catch-up. A full
+// Sync splits atomic batches. That is harmless only on a peer without writes of other nodes, because such a
+// peer rejects reads until it has all data (Parts::IsFilling).
 bool Sender::IsLargeFirstCopy(const Peer& peer) const {
   if (data_->state().keys < options_.full_sync_keys_min || !peer.report().progress.empty()) return false;
   const VersionVector& known = peer.report().version_vector;
@@ -579,12 +600,12 @@ bool Sender::IsLargeFirstCopy(const Peer& peer) const {
          });
 }
 
-// The first row that applies decides:
+// Whether the peer needs a full Sync instead of a catch-up. The first row that applies decides:
 //
 // | case                                                  | full Sync | why                                |
-// | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
+// | a full Sync on this link covers the GC watermark      | no        | the peer was just sent all data    |
 // | no full Sync yet, and a large copy to an empty peer   | yes       | it is faster; see IsLargeFirstCopy |
-// | its vector and `fully_synced` miss the GC watermark   | yes       | the peer may hold deleted keys     |
+// | the peer is missing writes below the GC watermark     | yes       | the peer may hold deleted keys     |
 // | otherwise                                             | no        | tombstones carry all deletions     |
 bool Sender::NeedsFull(const Peer& peer) const {
   const VersionVector& fully_synced = peer.link().fully_synced();
@@ -599,10 +620,12 @@ void Sender::ContinueFull(Peer* peer) {
   OutgoingLink& link = *peer->mutable_link();
   OutgoingFullSync& full = *link.mutable_full_sync();
   if (!full.IsOpen()) {
-    // While this node receives a full Sync, only part of its store matches its version vector.
+    // While this node is itself receiving a full Sync, only a part of its store matches its version vector,
+    // so the node cannot send a full Sync.
     if (data_->IsBehindGcWatermark() && members_->OthersMayKnowMore())
       return link.Postpone("the peer has lost data that this node does not have");
-    // The snapshot still contains all tombstones that are collected from now on.
+    // The current GC watermark fits the snapshot, because the snapshot keeps all tombstones that are
+    // collected later.
     link.OpenFullSync({.snapshot = data_->Snapshot(),
                        .version_vector = data_->version_vector(),
                        .gc_watermark = data_->CappedGcWatermark(),
@@ -618,7 +641,8 @@ void Sender::ContinueFull(Peer* peer) {
   message.to = full.to();
   message.full = chunk->range;
   message.gc_watermark = full.gc_watermark();
-  // It may have risen since the snapshot, but then it only claims too much.
+  // The current key_gc_watermark may have risen since the snapshot. Using it is safe, because a higher
+  // watermark can only overstate which tombstones were collected.
   for (const auto& [origin, counter] : full.gc_watermark())
     message.key_gc_watermark.Raise(origin, std::min(counter, data_->state().key_gc_watermark.At(origin)));
   SendChunk(peer, std::move(message), chunk->bytes);
@@ -627,10 +651,11 @@ void Sender::ContinueFull(Peer* peer) {
   if (link.TakeBackgroundRead()) ReadInBackground(full.scan(), kBackgroundChunks * options_.chunk_bytes);
 }
 
-// Repair of different contents. Nodes with the same version vector must hold the same data. If they do not,
-// something other than replication has failed. Each node first verifies its own buckets against its content
-// hash. If they are intact, it sends them, and the higher version of each key stays. If not, it sends
-// nothing, so that damage does not spread, and reports the damage to the driver.
+// Repair (anti-entropy). Nodes with the same version vector must hold the same data. If their data differs,
+// something other than replication has failed. Each node first verifies its own differing buckets against its
+// content hash. If the buckets are intact, the node sends their versions, and the higher version of each key
+// wins. If the buckets are corrupt, the node sends nothing, so that the corruption does not spread, and
+// reports the corruption to its host.
 
 // Whether the content hash in the peer's latest answer must equal this node's.
 bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
@@ -647,7 +672,7 @@ void Sender::ConsiderRepair(Peer* peer, bool is_receiving) {
   if (repair.IsRunning() || !IsComparable(*peer, is_receiving)) return;
   if (peer->report().content_hash == data_->state().hash.Total()) {
     if (repair.divergent_buckets() > 0)
-      group_->Note(absl::StrCat("has the same data as ", peer->node_id(), " again"));
+      group_->Note(absl::StrCat("this node has the same data as ", peer->node_id(), " again"));
     return repair.RecordAgreement();
   }
   const bool is_due = repair.RecordDifference(group_->now_ms, options_.repair_after_ms);
@@ -668,7 +693,7 @@ void Sender::CompareBuckets(Peer* peer, const SyncAnswer& answer) {
   const bool is_new = differing != 0 && repair.divergent_buckets() == 0;
   repair.Begin(differing);
   if (is_new) {
-    group_->Warn(absl::StrCat("has the same writes as ", peer->node_id(), " but different data in ",
+    group_->Warn(absl::StrCat("this node has the same writes as ", peer->node_id(), " but different data in ",
                               repair.divergent_buckets(), " of ", ContentHash::kBuckets,
                               " buckets: repairing them"));
   }
@@ -677,12 +702,12 @@ void Sender::CompareBuckets(Peer* peer, const SyncAnswer& answer) {
 void Sender::ContinueRepair(Peer* peer) {
   OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
   if (!repair.IsRunning() || !peer->link().IsLive() || peer->link().IsReading() || !HasRoom(*peer)) return;
-  // At the start of a group, state and store match.
+  // At the start of a group, the version vector and the hash describe exactly what is in the store.
   if (!repair.HasScan())
     repair.OpenScan(data_->Snapshot(), data_->version_vector(), data_->state().StoredHash());
   absl::StatusOr<FullSync::Chunk> chunk = repair.scan()->Next(options_.chunk_bytes);
   if (!chunk.ok()) {
-    group_->Note(absl::StrCat("cannot read the data to be repaired: ", chunk.status().message()));
+    group_->Note("cannot read the data to be repaired", {{"error", std::string(chunk.status().message())}});
     return repair.Interrupt();
   }
   if (!chunk->last) ReadInBackground(repair.scan(), options_.chunk_bytes);

@@ -1,16 +1,19 @@
-// Sends each peer what it lacks: the sending half of replication.
+// The sending half of replication: sends each peer the writes that it is missing.
 //
-// A peer that has everything gets new writes as soon as they are committed (live push). If it is slow, a
-// backlog keeps them for a while. Any other peer first gets a catch-up from the store: the versions that its
-// version vector does not cover or, if it may still hold deleted keys, all versions (full Sync). A catch-up
-// also relays writes of other nodes that cannot send them themselves. If two nodes have the same version
-// vector but different contents, they exchange the differing buckets (repair).
+// A peer that is up to date gets new writes as soon as they are committed (*push*). If the peer is slow, the
+// in-memory *backlog* keeps the pushes for a while. Any other peer first gets a *catch-up* from the store:
+// the versions that its version vector does not cover or, if it may still hold deleted keys, all versions
+// (*full Sync*). A catch-up also relays the writes of other nodes that cannot send them themselves. If two
+// nodes have the same version vector but different data, they exchange the differing buckets of the content
+// hash (*repair*).
 //
-// A push has whole events, but a chunk of a catch-up may not. So a primary keeps its pushes until its
-// followers have confirmed them, and an in-sync replica continues with them after an interruption.
+// A push contains only whole events (atomic batches), whereas a catch-up can deliver only a part of an event,
+// which an in-sync replica must never hold. So a primary keeps its pushes until its replica has confirmed
+// them, and after an interruption an in-sync replica continues with these pushes instead of a catch-up.
 //
-// At a pair, a retry may go to either node. A catch-up skips replaced versions, and so their request ids.
-// Each round therefore begins with the ids of all writes that the peer lacks.
+// In a pair, a client may send a retry to either node, so both need the request ids. A catch-up skips
+// overwritten versions, and would skip their request ids with them. Each round of a catch-up therefore begins
+// with the ids of all writes that the peer is missing.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_SENDER_H_
@@ -43,34 +46,39 @@ class Sender {
   void LinkUp(PeerIndex index);
   void LinkDown(PeerIndex index, std::string why);
 
-  // Continues all transfers, and greets idle peers. Call it at the start of a group, when the store contains
-  // exactly what the version vector covers. is_receiving: whether this node is receiving a catch-up. It may
-  // contain what a comparison with a peer would miss.
+  // Continues all transfers, and sends heartbeats to idle peers. Call it at the start of a group, when the
+  // store contains exactly what the version vector covers. `is_receiving`: this node is receiving a catch-up.
+  // This node's data is then incomplete, so it is not compared with the data of peers.
   void Continue(bool is_receiving);
   // Reacts to an answer that has passed Membership::AcceptAnswer.
   void HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving);
-  // Call one of these after this node was removed or has started a new incarnation.
+  // Call RestartCatchUps after this node was removed, and StartIncarnation after it has started a new
+  // incarnation.
   void RestartCatchUps();
   void StartIncarnation();
-  // Call it after a change of the fence. Asks each peer for its fence before it sends further writes.
+  // Call it after the fence has changed. The node then sends a peer no further writes until the peer has
+  // reported its own fence.
   void Renegotiate();
 
-  // Collects new writes of this node. PushWrites sends them to the peers once they are due. is_awaited: a
-  // reply waits for other members. REQUIRES: the incarnation is decided.
-  // Returns whether they complete a push.
+  // Collects new writes of this node, which PushWrites sends to the peers once they are due. Returns whether
+  // these writes have filled a push, so that the next write must begin a new event. REQUIRES: the incarnation
+  // is decided.
   bool Add(std::vector<KeyedVersion> writes);
-  // Lets the push of the next Add carry the result of that write.
+  // Adds a request id with its result to the push that will carry the writes of the next Add call.
   void AddRequest(RequestRecord request) { own_requests_.push_back(std::move(request)); }
-  // As Add, for an event that has only this record. Every push carries it, also in a cluster.
+  // Like Add, for an event that stores only a request id with its outcome. The push carries that record in
+  // both modes, whereas AddRequest is used only in a pair.
   void AddOutcome(RequestRecord request);
-  // Replaces a write of about the same size. REQUIRES: it has the same key and timestamp, and its push is not
-  // complete.
+  // Replaces a collected write with a revised version of about the same size. REQUIRES: both have the same
+  // key and timestamp, and the push of the collected write is not complete yet.
   void Revise(KeyedVersion write);
   // The approximate size of all writes that were ever added.
   uint64_t added_bytes() const { return added_bytes_; }
-  // Whether a follower is so far behind that the writes of all clients should wait. Otherwise it would need a
-  // catch-up, and could not stay in sync.
+  // Whether the replica is so far behind that all client writes should wait. Otherwise the backlog would
+  // overflow, and the replica would need a catch-up and could not stay in sync.
   bool IsCongested() const;
+  // Sends the collected writes to the peers, if they are due. `is_awaited`: a client's reply waits for other
+  // members to have these writes.
   void PushWrites(bool is_awaited);
 
   // Returns how long the next group may wait for inputs; see Replicator::NextTimeoutMs.
@@ -81,7 +89,7 @@ class Sender {
   struct Push {
     Entries entries;
     uint64_t bytes;
-    uint64_t to;  // Together with the earlier pushes, it contains all writes up to this counter.
+    uint64_t to;  // This push and the earlier ones contain all writes up to this counter.
     Requests requests = nullptr;
   };
 
@@ -132,9 +140,9 @@ class Sender {
   LocalNode* const node_;
   Membership* const members_;
   Group* const group_;
-  std::vector<KeyedVersion> own_writes_;     // Collected for the next push, in this group and earlier ones.
-  uint64_t own_bytes_ = 0;                   // The approximate size of own_writes_ and of the outcomes.
-  std::vector<RequestRecord> own_requests_;  // For the same push.
+  std::vector<KeyedVersion> own_writes_;  // Collected for the next push, in this group and earlier ones.
+  uint64_t own_bytes_ = 0;  // The approximate size of own_writes_, plus that of the records from AddOutcome.
+  std::vector<RequestRecord> own_requests_;  // The request ids for the next push.
   uint64_t added_bytes_ = 0;
   uint64_t last_added_ = 0;     // The counter of the latest write of this process and incarnation.
   std::deque<Push> backlog_;    // Pushes that some peer may still need, the oldest first.

@@ -211,7 +211,8 @@ TEST_F(SenderTest, PushesTheWritesSinceTheStartOfACatchUp) {
   EXPECT_EQ(messages[2].from, messages[1].to);
 }
 
-// Otherwise, a peer would never become live under a steady load.
+// Client writes wait once the background reads are used up. Otherwise, a peer would never become live
+// under a steady load.
 TEST_F(SenderTest, LetsWritesWaitForAPeerThatDoesNotGainOnThem) {
   options_.chunk_bytes = options_.window_bytes = 1;
   Run({"a", "b"});

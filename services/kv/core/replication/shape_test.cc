@@ -1,4 +1,4 @@
-// The two shapes: a store keeps its shape, and a pair never gets a third member.
+// Tests cluster mode and pair mode: a store keeps its mode, and a pair never gets a third member.
 #include <optional>
 #include <string>
 #include <utility>
@@ -70,7 +70,7 @@ class ShapeTest : public ::testing::Test {
     return ids;
   }
   uint64_t KeysAt(testing::NodeIndex node) const { return cluster_->replicator(node).data_state().keys; }
-  // Returns the reason for which A's store does not open in this shape.
+  // Returns the reason of the error with which A's store fails to open in this mode.
   std::string ReasonOfOpening(Shape shape) const {
     const auto disk = cluster_->CopyDisk(kA);
     return ErrorReason(

@@ -16,14 +16,15 @@ StateJudge::StateJudge(const ReplicatorView* replicator, uint64_t now_ms)
 
 // The first row that applies decides:
 //
-// | the node                               | level     | state                                      |
-// | is not ready                           | kUnready  | the reason                                 |
-// | awaits a peer since its start          | kUnready  | its impairment, or else kCatchingUp        |
-// | lacks the writes of an awaited peer    | kBehind   | the same, or kServing if no peer is better |
-// | is damaged, or rejects writes          | kImpaired | the same                                   |
-// | otherwise                              | kNormal   | kServing                                   |
+// | the node                                 | level     | state                                           |
+// | is not ready                             | kUnready  | the result of WhyUnready                        |
+// | has waited for a peer since its start    | kUnready  | the result of WhyImpaired, or else kCatchingUp  |
+// | is missing the writes of an awaited peer | kBehind   | as above if a peer is better, or else kServing  |
+// | is corrupt, or rejects writes            | kImpaired | as above if a peer is better, or else kServing  |
+// | otherwise                                | kNormal   | kServing                                        |
 //
-// A full node serves so that clients can read and delete. A new one has no data, so it stays in kDiskFull.
+// A node with a full disk serves if no peer is better, so that clients can read and delete keys. If the node
+// has no data, there is nothing to read or delete, so the node stays in kDiskFull.
 NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>& answers) {
   now_ms_ = now_ms;
   NoteAnswers(answers);
@@ -51,8 +52,9 @@ NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>&
   return is_full && is_new ? NodeState::kDiskFull : NodeState::kServing;
 }
 
-// A peer sends only greetings while it searches a large store, or waits for another sender. They count as
-// progress while writes arrive from any peer, or while that peer serves the clients.
+// Updates the goals from the answers that this node sends. A peer sends only empty messages while it searches
+// a large store, or waits for another sender to finish. These empty messages count as progress while writes
+// arrive from any peer, or while their sender reports ServiceLevel::kNormal.
 void StateJudge::NoteAnswers(const std::vector<OutgoingAnswer>& answers) {
   const std::vector<Peer>& peers = replicator_.peers();
   const VersionVector& received = replicator_.data_state().received;
@@ -68,7 +70,7 @@ void StateJudge::NoteAnswers(const std::vector<OutgoingAnswer>& answers) {
     const auto index = static_cast<PeerIndex>(peer - peers.begin());
     if (outgoing.answer.refusal == Refusal::kStorage) {
       goals_[index] = {now_ms_, now_ms_, /*is_missing=*/true};
-      is_starting_ = false;  // Waiting does not help.
+      is_starting_ = false;  // This node cannot store the writes, so waiting for them does not help.
     } else if (goals_.contains(index)) {
       uint64_t& progress_ms = goals_[index].progress_ms;
       progress_ms = peer->report().service_level == ServiceLevel::kNormal
@@ -78,14 +80,14 @@ void StateJudge::NoteAnswers(const std::vector<OutgoingAnswer>& answers) {
   }
 }
 
-// Clients go on writing at the peer during a long catch-up. Further rounds wait for those writes, too, as
-// long as each round is clearly shorter than the previous one.
+// Clients keep writing on the peer during a long catch-up. So the node waits for those writes in further
+// rounds, as long as each round is clearly shorter than the previous one.
 bool StateJudge::Pursue(const Peer& peer, Goal* goal) const {
   constexpr uint64_t kShortRoundMs = 1000;
   if (peer.is_retired()) return true;
   if (!peer.has_answered() || peer.last_answer_ms() < goal->since_ms) return false;
   const NodeReport& report = peer.report();
-  // A version vector also rises without writes.
+  // Also compare the content hashes, because a version vector can rise without any write.
   goal->is_missing = !report.version_vector.IsCoveredBy(replicator_.version_vector()) &&
                      report.content_hash != replicator_.data_state().hash.Total();
   if (!ImpliesMembership(peer.last_refusal())) return false;
@@ -102,7 +104,8 @@ bool StateJudge::Pursue(const Peer& peer, Goal* goal) const {
 }
 
 bool StateJudge::IsAwaited(const Peer& peer, const Goal& goal) const {
-  // A link has no detail until an attempt to connect has failed, or has reached a node that is no member.
+  // Wait for a peer that has never answered only until the first attempt to connect has failed, or has
+  // reached a node that is not a member. Both set the link's detail.
   if (!peer.has_answered()) return peer.link().detail().empty() && now_ms_ - goal.since_ms < kSilenceMs;
   return now_ms_ - peer.last_answer_ms() < kSilenceMs && now_ms_ - goal.progress_ms < kStallMs;
 }

@@ -65,7 +65,8 @@ class StateJudgeTest : public ::testing::Test, private testing::Observer {
       }
     }
   }
-  // Returns how long it took. writes_per_step: at B.
+  // Runs until the node serves, and returns the time that this took. B gets `writes_per_step` writes in each
+  // step.
   uint64_t AwaitServing(testing::NodeIndex node, int writes_per_step = 0) {
     const uint64_t began_ms = cluster_.now_ms();
     for (int step = 0; step < 5000 && states_[node] != NodeState::kServing; ++step) {

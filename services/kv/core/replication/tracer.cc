@@ -33,7 +33,7 @@ std::string ShownOf(const Version& version) {
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
 }
 
-// The end of a detail, which shows only the first key or record.
+// Returns the suffix " and N more" of a point's detail, which shows only the first key or record.
 std::string OthersOf(const TracePoint& point) {
   return point.entries > 1 && !point.detail.empty() ? absl::StrCat(" and ", point.entries - 1, " more") : "";
 }
@@ -116,7 +116,7 @@ void Tracer::Received(TracePoint point, const Trace& sender_vector) {
     (*vector)[self_] = events_;  // Reserves this process's entry.
     for (const auto& [process, events] : *sender_vector) {
       if (process == self_) continue;
-      // Peers ignore longer vectors.
+      // Limit the vector clock's length, because peers ignore one with more than kVectorEntriesMax entries.
       if (vector->size() >= kVectorEntriesMax - 1 && vector->count(process) == 0) continue;
       uint64_t& known = (*vector)[process];
       known = std::max(known, events);
@@ -126,7 +126,8 @@ void Tracer::Received(TracePoint point, const Trace& sender_vector) {
   if (!taken_.points.empty()) {
     const TracePoint& last = taken_.points.back();
     if (last.kind == TraceKind::kFollow && last.peer == point.peer && last.counter == point.sent_counter) {
-      // If a client's call has come in between, the receipt has continued from the counter of that call.
+      // Take over previous_counter only if no other event, such as a client's call, has advanced the clock
+      // since the kFollow point.
       if (point.previous_counter == last.counter) point.previous_counter = last.previous_counter;
       taken_.points.pop_back();
     }

@@ -1,8 +1,9 @@
 // Records the events of a node for traces, without any effect on its clock or its data.
 //
 // Each event has its Lamport counter. Writes and their messages also have a vector clock, which shows for any
-// two of them whether one could have caused the other. The vector clock travels with these messages between
-// traced nodes, and only counts while they are traced. Tracing costs nothing while it is off.
+// two such events whether one happened-before the other. The vector clock travels with these messages between
+// traced nodes, and counts only the events that occur while tracing is on. Tracing costs nothing while it is
+// off.
 //
 // C. Fidge, "Timestamps in message-passing systems that preserve the partial ordering", 1988; F. Mattern,
 // "Virtual time and global states of distributed systems", 1989.
@@ -22,14 +23,14 @@
 namespace lamppost::kv {
 
 enum class TraceKind {
-  kSend,  // Of a message with entries.
+  kSend,  // The sending of a message with entries.
   kReceive,
   kWrite,
   kProgress,  // See DataSet::AdvanceIdleVersionVector.
   kRequest,   // These two are added by the code that serves the clients.
   kResponse,
-  kFollow,  // No event: a message without entries has raised the clock.
-  // Marks, which add information to the previous event.
+  kFollow,  // Not an event: a message without entries has raised the clock.
+  // The remaining kinds are marks, which add information to the previous event.
   kConflict,
   kDrop,  // These three are added by the code that carries the messages.
   kDelay,
@@ -50,17 +51,17 @@ struct TracePoint {
   uint64_t counter = 0;           // The Lamport counter of the event, or of the marked event.
   uint64_t previous_counter = 0;  // The node's counter before the event. 0 for a mark.
   std::string peer = {};          // The other node, or empty if unknown.
-  uint64_t sent_counter = 0;      // For kReceive, kRequest and kFollow: the counter of the sending.
+  uint64_t sent_counter = 0;      // For kReceive, kRequest and kFollow: the sender's counter.
   Carries carries = Carries::kNothing;
-  Refusal refusal = Refusal::kNone;    // Of a received message, or in an answer.
+  Refusal refusal = Refusal::kNone;    // The refusal of a received message, or the one in an answer.
   std::vector<std::string> keys = {};  // Client keys only, at most kKeysMax.
   uint64_t entries = 0;
-  std::string detail = {};  // For people; UTF-8.
+  std::string detail = {};  // A description for humans, in UTF-8.
   uint64_t delay_ms = 0;
   Trace vector = {};  // Only for kSend, kReceive, kWrite and their marks; otherwise null.
 };
 
-// Adds versions that are written or sent to the keys, entries and detail of the point.
+// Adds these written or sent versions to the point's `keys`, `entries` and `detail`.
 void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point);
 // Describes the sending of a message, without the peer and the vector.
 TracePoint PointOf(const SyncMessage& message);
@@ -68,7 +69,7 @@ TracePoint PointOf(const SyncAnswer& answer);
 
 class Tracer {
  public:
-  // The number of points in one group. Further ones are only counted.
+  // The maximum number of points in one group. Further points are only counted.
   static constexpr size_t kPointsMax = 20000;
 
   explicit Tracer(ProcessId self) : self_(std::move(self)) {}
@@ -79,10 +80,11 @@ class Tracer {
 
   // REQUIRES for all that record or mark an event: IsOn().
   //
-  // Records an event. Returns the vector to send if the event is a sending.
+  // Records an event. Returns the new vector clock, which a sent message should carry.
   Trace Happened(TracePoint point);
-  // Records the arrival of a message. It replaces the kFollow of that message, and takes over its
-  // previous_counter. sender_vector: the vector in the message; null if the sender is not traced.
+  // Records the arrival of a message. The point replaces the kFollow point of the same message, and takes
+  // over its previous_counter. `sender_vector`: the vector clock in the message, or null if the sender is not
+  // traced.
   void Received(TracePoint point, const Trace& sender_vector);
   // Records a write. Consecutive writes with the same counter are one event.
   void Wrote(uint64_t counter, uint64_t previous_counter, const std::vector<KeyedVersion>& entries);
@@ -102,7 +104,7 @@ class Tracer {
  private:
   const ProcessId self_;
   Trace vector_;         // Null: off.
-  uint64_t events_ = 0;  // Own events. Not reset when tracing is switched on again.
+  uint64_t events_ = 0;  // The number of this process's events. Not reset when tracing is switched on again.
   uint64_t latest_ = 0;  // The counter of the latest event.
   Points taken_;
 };

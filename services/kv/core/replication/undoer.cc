@@ -12,7 +12,8 @@ absl::StatusOr<size_t> Undoer::Begin(uint64_t kept_counter) {
   LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
   if (data_.IsUndoing()) return 0;
   writer_.EndEvent();
-  // Suppose that this node has served alone before. Those writes are final, even if the peer lacks them.
+  // Do not start before the first unconfirmed write. If this node has served without a replica before, the
+  // writes of that period are final even if the peer is missing them, so their request ids must stay.
   const uint64_t first_counter = std::max(kept_counter + 1, data_.FirstUnconfirmed());
   const absl::StatusOr<size_t> keys = data_.undo_log()->BeginUndo(
       *parts_.store, kept_counter,
@@ -20,14 +21,15 @@ absl::StatusOr<size_t> Undoer::Begin(uint64_t kept_counter) {
   if (!keys.ok()) return keys;
   data_.requests()->ForgetOwnFrom(first_counter, &group_.output.batch);
   ++undos_;
-  sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
+  sender_.StartIncarnation();  // Discards the copies of these writes that were waiting to be sent.
   ledger_.BeginUndo();
   TakeSteps();
   return keys;
 }
 
-// The table keeps each key that the undo has changed until the commit, with its earlier and its present
-// value. So the group reads ahead only once many keys have fitted, which shows that they are small.
+// Until the commit, the table keeps both the earlier and the current value of each rolled-back key in memory.
+// So the group prefetches keys only after many keys have fitted into its budget, which shows that the values
+// are small.
 void Undoer::TakeSteps() {
   constexpr size_t kPrefetchedKeys = 256;
   const uint64_t read_bytes_end = data_.table()->read_bytes() + options_.undo_group_bytes;
@@ -36,13 +38,16 @@ void Undoer::TakeSteps() {
     if (absl::StatusOr<UndoLog::Step> step = merger_.TakeUndoStep(); step.ok()) {
       UndoKey(*std::move(step));
     } else {
-      group_.Warn(absl::StrCat("cannot undo the writes of a key, so they merge: ", step.status().message()));
+      group_.Warn("cannot roll back the writes of a key, so they will be merged",
+                  {{"error", std::string(step.status().message())}});
     }
     if (data_.table()->read_bytes() >= read_bytes_end) return;
   }
 }
 
-// An undone resolution opens its conflict again. Only the value that it has written gets a new entry.
+// Rolling back the resolution of a conflict restores the conflict's ledger entry, which opens the conflict
+// again. This change of a system key is not recorded in the ledger as a rolled-back write. Only the value
+// that the resolution wrote is recorded.
 void Undoer::UndoKey(UndoLog::Step step) {
   const std::string& key = step.key;
   const Version* const present =
@@ -55,7 +60,8 @@ void Undoer::UndoKey(UndoLog::Step step) {
     merger_.MergeAgain({key, std::move(received)}, std::bind_front(&Reconciler::OnLoss, &reconciler_));
     reconciler_.MergeSiblings(first_key_change);
   }
-  // Also without an entry, this read lets the restored value count towards the bytes of the group.
+  // Read the key even if it gets no ledger entry, so that the restored value counts towards the group's byte
+  // budget.
   const Version* const restored = *data_.table()->Find(key);
   if (undone) ledger_.AddUndone(key, restored, *undone);
 }

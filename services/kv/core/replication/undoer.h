@@ -1,8 +1,9 @@
-// The flow with which a former primary takes back the writes that no replica has confirmed. undo_log.h has
-// the rule for which writes those are.
+// Rolls back the writes of a former primary that no replica has confirmed. It is one of the flows of parts.h.
+// undo_log.h has the rule for which writes are rolled back.
 //
-// A large undo continues in the next groups, also after a restart. The node may have half of a transaction
-// meanwhile. So it counts as filling, rejects all writes, and exchanges none with its peers.
+// A large rollback continues over several groups, and also after a restart. The node may have half of a
+// transaction in the meantime. So the node is in the state `filling`, rejects all writes, and exchanges no
+// writes with its peers.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_UNDOER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_UNDOER_H_
 
@@ -17,22 +18,25 @@ namespace lamppost::kv {
 
 class Undoer {
  public:
-  // Sees each key whose writes an undo takes back, before the earlier version is merged again.
+  // Called for each key that is rolled back, before its earlier version is restored.
   using Observer = std::function<void(const std::string& key, const std::optional<Version>& earlier)>;
 
   Undoer(Parts* parts, Reconciler* reconciler) : parts_(*parts), reconciler_(*reconciler) {}
 
   void Observe(Observer observer) { observer_ = std::move(observer); }
-  // Takes back the logged writes above this counter as if they had never happened. The ledger keeps their
-  // first values (LedgerLimits). Forgets their request ids. Confirms all other writes, and returns the number
-  // of keys. No effect after DATA_LOSS, or during an undo. REQUIRES: the incarnation is decided. No peer
-  // should have these writes, or accept them later; otherwise a repair brings them back.
+  // Starts to roll back the writes in the undo log above `kept_counter`, as if they had never happened, and
+  // forgets their request ids. The ledger records the rolled-back values until it reaches the limits for a
+  // rollback (LedgerLimits). Confirms all other logged writes. Returns the number of affected keys. Has no
+  // effect if it fails with DATA_LOSS, or if a rollback is already in progress.
+  //
+  // REQUIRES: the incarnation is decided. No peer should have the rolled-back writes or accept them later,
+  // because a repair would then bring them back.
   absl::StatusOr<size_t> Begin(uint64_t kept_counter);
-  // Whether an undo is in progress, and will end without the help of an operator.
+  // Whether a rollback is in progress, and can continue without the help of an operator.
   bool HasWork() const { return data_.IsUndoing() && node_.IsDecided() && node_.CanStore(); }
-  // Does the share of one group. REQUIRES: HasWork().
+  // Rolls back as many keys as one group may handle. REQUIRES: HasWork().
   void TakeSteps();
-  uint64_t undos() const { return undos_; }  // That this process has begun.
+  uint64_t undos() const { return undos_; }  // The number of rollbacks that this process has begun.
 
  private:
   void UndoKey(UndoLog::Step step);

@@ -14,11 +14,12 @@
 namespace lamppost::kv {
 namespace {
 
-// The number of incarnations that are only known from sessions and that causal contexts may contain. Clients
-// can invent incarnations, and records and messages must not grow with them.
+// Causal contexts may contain at most this many incarnations that are known only from client sessions.
+// Without a limit, a client that invents incarnations could make records and messages grow indefinitely.
 constexpr size_t kSessionOriginsMax = 64;
 
-// Moves the content that an action brings along into its version. Amend computes all other content.
+// Moves the content that the action itself carries, such as the value of a Put, into the version. Amend
+// computes the content for all other actions.
 void MoveContent(Action* action, uint64_t unix_ms, Version* version) {
   version->replaces_expired = std::holds_alternative<action::RemoveExpired>(*action);
   if (auto* put = std::get_if<action::Put>(action)) {
@@ -32,7 +33,8 @@ void MoveContent(Action* action, uint64_t unix_ms, Version* version) {
   }
 }
 
-// The table cannot tell a rewrite from a change, because it does not compare the contents of versions.
+// Marks a change that stores the same content again (Operation::is_rewrite) as no modification. The table
+// cannot detect that itself, because it does not compare the contents of versions.
 void MarkAsRewrite(KeyChange* change) {
   change->is_modified = false;
   std::erase_if(change->events, [](const KeyEvent& event) { return event.kind != KeyEvent::Kind::kExpired; });
@@ -43,15 +45,18 @@ bool WritesMap(const Operation& operation) {
   return put != nullptr ? IsCollection(put->value.kind) : operation.Is<action::ChangeFields>();
 }
 
-// See DataState::client_writes. The cache of scripts is no data, and even a script that only reads fills it.
+// Whether the operation counts as a client write; see DataState::client_writes. Writes to the script cache do
+// not count: the cache is not client data, and even running a read-only script adds to the cache.
 bool IsOfClient(const Operation& operation) {
   if (IsInternalKey(operation.key) || operation.Is<action::StoreMerge>()) return false;
   const auto* removal = operation.As<action::RemoveExpired>();
   return removal == nullptr || removal->is_eviction;
 }
 
-// A request id names its event. Two writes of one event can give a collection the same version, so a
-// condition on the version would miss the second one.
+// Whether the write may share its event, and so its timestamp, with other writes. A write with a request id
+// may not, because the id identifies its event. Nor may a write whose version the client sees: two writes of
+// one event can give a collection the same version, so a condition on that version would miss the second
+// write.
 bool MayShareEvent(const Proposal& proposal) {
   return proposal.is_undoable && !proposal.shows_version && proposal.request_id.empty();
 }
@@ -85,7 +90,8 @@ absl::Status Writer::ReadForResult(const Operation& operation, WriteResult* resu
   return transaction.status();
 }
 
-// Appends the operations on the header and the elements. Deletions of absent fields only change the expiry.
+// Turns an operation on a whole map into operations on its header and elements, and appends these to
+// `expanded`. If the operation only deletes absent fields, at most its change of the expiry remains.
 absl::StatusOr<MapEffect> Writer::ExpandMap(Operation operation, std::vector<Operation>* expanded) {
   if (operation.ReadsKey()) {
     const absl::StatusOr<const Version*> visible = FindVisible(operation.key);
@@ -136,14 +142,15 @@ absl::Status Writer::ExpandMaps(std::vector<Operation>* operations, WriteResult*
   return absl::OkStatus();
 }
 
-// Returns nothing if the operation has no effect. An operation whose condition holds becomes:
+// Checks the operation's condition, and plans its step. Returns nullopt if the operation has no effect. A
+// *base* replaces the key's value, and an *amendment* modifies the current value.
 //
-// | operation                                            | step                                |
-// | the result of a merge                                | a version with the given amendments |
-// | Put, Delete, or removal of an expired system record  | a new base                          |
-// | Check; Expire without a value, or with a kept expiry | nothing                             |
-// | Expire with a time that has passed                   | a new base: a tombstone             |
-// | any other                                            | an amendment of the present version |
+// | operation                                                | step                                |
+// | StoreMerge: two concurrent versions, combined            | a version with the given amendments |
+// | Put, Delete, or removal of an expired system record      | a new base                          |
+// | Check; Expire of a missing key, or that keeps the expiry | none                                |
+// | Expire with a time that has passed                       | a new base: a tombstone             |
+// | any other                                                | an amendment of the current version |
 absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
                                                             const VersionVector& session) {
   const Operation& operation = *planned;
@@ -151,7 +158,9 @@ absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
   const absl::StatusOr<const Version*> beyond = table_->FindBeyondVersionVector(operation.key);
   if (!beyond.ok()) return beyond.status();
   if (*beyond != nullptr) step.known = RaisedBy(**beyond, data_->version_vector());
-  // A merge accounts for all of its session, also for writes of nodes that are still unknown here.
+  // A StoreMerge must have both of the versions that it combines in its causal context, and its session
+  // covers both. So the whole session enters the causal context, even writes of nodes that are still unknown
+  // here.
   if (operation.Is<action::StoreMerge>()) {
     if (!step.known) step.known = data_->version_vector();
     step.known->RaiseAll(session);
@@ -164,12 +173,13 @@ absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
   if (!current.ok()) return current.status();
   const uint64_t unix_ms = group_->unix_ms;
   if (const auto* increment = operation.As<action::IncrementElement>()) {
-    // An element that precedes its header is not shown yet, and may hide the increment.
+    // An element that has arrived before its collection's header is not visible yet. If that element is not
+    // an integer, it could hide this increment once the header arrives, so the increment fails.
     const bool may_hide = !increment->existed && *beyond && (*beyond)->value && !IntegerOf(*(*beyond)->value);
     if (may_hide) return ElementsMayFollow(OwnerOf(operation.key));
     return step;
   }
-  const Version* const visible = *FindVisible(operation.key);  // It has just been read.
+  const Version* const visible = *FindVisible(operation.key);  // Cannot fail: the key was just read.
   if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
   if (operation.Is<action::Check>()) return std::nullopt;
   if (operation.Is<action::Put, action::Delete>()) return step;
@@ -191,7 +201,8 @@ absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
   return step;
 }
 
-// Prepare has read the key. The header of an element is already in the table.
+// Computes the content of the step's version. The Find calls cannot fail: Prepare has read the key, and an
+// element's header is already in the table.
 void Writer::Complete(Step* step, const std::string& key, Increments::IsFinished may_fold, Version* version) {
   Operation& operation = *step->operation;
   MoveContent(&operation.action, group_->unix_ms, version);
@@ -204,12 +215,13 @@ void Writer::Complete(Step* step, const std::string& key, Increments::IsFinished
   }
 }
 
-// Returns the estimated peak memory of the step's version. An amendment replicates with the whole value.
-// is_logged: also reads the present record, which the undo log copies.
+// Returns the estimated peak memory for the step's version. An amendment counts with the key's whole value,
+// because the whole value is replicated with the amendment. If `is_logged`, also reads and counts the current
+// record, which the undo log copies.
 absl::StatusOr<uint64_t> Writer::MemoryOf(const Step& step, bool is_logged) {
   constexpr uint64_t kCopiesOfAReplacedRecord = 4;
   const Operation& operation = *step.operation;
-  // The node sizes its own writes, which must not fail.
+  // A StoreMerge and the removal of an expired value must not fail, and the node itself limits their size.
   if (operation.Is<action::StoreMerge, action::RemoveExpired>()) return 0;
   size_t bytes = ContentBytesOf(operation);
   if (step.has_value) bytes += (*table_->Find(operation.key))->value->bytes.size();  // Prepare has read it.
@@ -225,8 +237,8 @@ void Writer::EndEvent() {
   list_names_.reset();
 }
 
-// A write may take names of the open event, and then need an event of its own. Its names are still unique,
-// and later than all earlier ones.
+// A write may take its list names from the open event, and then turn out to need an event of its own. That is
+// harmless: the names are still unique, and later than all earlier names.
 ListNames* Writer::ListNamesFor(Proposal* proposal, uint64_t least_counter) {
   if (!MayShareEvent(*proposal) && proposal->counter == 0) EndEvent();
   if (list_names_) return &*list_names_;
@@ -241,7 +253,7 @@ void Writer::BeginEvent(const Proposal& proposal, uint64_t least_counter) {
   open_event_ = {{counter, node_->me()}, CausalContext(data_->version_vector(), counter)};
 }
 
-// Prepare has read the key.
+// Applies the version to the table and the undo log. Nothing here can fail, because Prepare has read the key.
 void Writer::Stage(const Step& step, const KeyedVersion& entry, bool is_logged) {
   const auto& [key, version] = entry;
   const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
@@ -256,12 +268,15 @@ void Writer::Stage(const Step& step, const KeyedVersion& entry, bool is_logged) 
   open_event_->bytes += ApproximateBytes(entry);
 }
 
-// A write needs an event of its own if
-// - it has already taken a timestamp, or fails MayShareEvent;
-// - it is large, or the event is, because no message splits an event;
-// - the event has written one of its keys, so that the new version would not be higher. Only the header
-//   of a collection that goes on can be revised, with the result that one transaction would have had;
-// - it knows more than the event, or ends writes up to the event's counter, which would include its own.
+// Whether the write may join the open event. It needs an event of its own in these cases:
+// - It has already taken a timestamp, or MayShareEvent is false.
+// - The write or the event is large, because an event cannot be split across messages.
+// - The event has already written one of its keys, so the new version would not have a higher timestamp. The
+//   exception is the header of a collection that continues to exist: it is revised in place, with the same
+//   result as if both writes were one transaction.
+// - Its causal context exceeds that of the event.
+// - It cuts off a collection's writes up to the event's counter. With the event's timestamp, its own elements
+//   would be cut off, too.
 bool Writer::MayJoinEvent(const Proposal& proposal, const std::vector<Step>& steps) {
   constexpr size_t kStepsMax = 64;
   constexpr uint64_t kBytesMax = uint64_t{32} << 10;
@@ -280,7 +295,7 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
   LAMPPOST_CHECK(!proposal.operations.empty(), "a write has an operation");
   if (absl::Status status = CheckSession(proposal, data_->version_vector()); !status.ok()) return status;
-  // Reads everything first, so that an error stops the batch before it has any effect.
+  // Read everything first, so that an error stops the batch before it has any effect.
   if (proposal.operations.size() > 1) {
     std::vector<absl::string_view> keys;
     keys.reserve(proposal.operations.size());
@@ -345,7 +360,8 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
     }
     Stage(step, entry, is_logged);
     if (operation.is_rewrite) MarkAsRewrite(&table_->key_changes()->Of(OwnerOf(key)));
-    // A resolution may change only the ledger, and its answer has to wait, too.
+    // The resolution of a conflict may change only the ledger. Mark that key as written, so that the reply
+    // still waits for confirmation.
     if (proposal.is_undoable && IsLedgerKey(key)) table_->key_changes()->Of(key).is_written = true;
   }
   if (!MayShareEvent(proposal)) EndEvent();
@@ -372,9 +388,9 @@ RequestRecord Writer::WriteOutcome(RequestRecord request, absl::string_view key,
   return request;
 }
 
-// Adds a session to the causal context of a write, even if this node is behind the session: the client knows
-// those writes, so it replaces them deliberately. Skips incarnations of unknown nodes; their writes then
-// count as concurrent.
+// Adds a session to the causal context of a write, even if this node is behind the session: the client has
+// seen the session's writes, so the new write replaces them deliberately. Skips incarnations of unknown
+// nodes; their writes then count as concurrent.
 VersionVector Writer::RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                       NodePredicate is_node) {
   for (const auto& [origin, counter] : session) {

@@ -1,5 +1,9 @@
-// Turns the proposals of this node into versions: checks their conditions, stamps them with a timestamp and
-// a causal context, and stages them in the data set.
+// Turns the proposals of this node into versions: checks their conditions, gives them a timestamp and a
+// causal context, and stages them in the data set.
+//
+// An *event* is a set of versions with one timestamp, which replicates as a unit. Consecutive undoable writes
+// (those that a primary can roll back until its replica confirms them) can share an event, which stays *open*
+// until EndEvent.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_WRITER_H_
@@ -42,52 +46,65 @@ class Writer {
         node_(node),
         group_(group) {}
 
-  // Applies a write as one event, and moves its keys and values into the result. The event gets a counter of
-  // at least `least_counter`. is_node: whether a node may exist; the causal context ignores all others that
-  // the client's session contains. may_fold: see Increments::Add. Nothing has changed after an error.
-  // DATA_LOSS: a version is unreadable. Also the errors of CheckSession, CheckCondition, CheckIncrement and
-  // Transaction::ChangeFields, and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided,
-  // and the proposal has operations.
+  // The result of Write.
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;
-    // These replace entries of earlier writes with the same event.
+    // New versions of collection headers that earlier writes of the same event have already written. These
+    // versions replace the headers in the `entries` of those earlier writes.
     std::vector<KeyedVersion> revised_headers;
-    // Set if the write has a request id, and a result that its entries do not show.
+    // Set if the write has a request id, and a result that cannot be derived from its entries.
     std::optional<RequestRecord> request;
   };
+  // Applies a write as one event, and moves its keys and values into the result. Nothing has changed after an
+  // error. REQUIRES: the incarnation is decided, and the proposal has operations.
+  // - `least_counter`: the event gets at least this counter.
+  // - `is_node`: whether a node with this id may exist. The causal context ignores all other nodes in the
+  //   client's session.
+  // - `may_fold`: see Increments::Add.
+  //
+  // Fails with DATA_LOSS if a version is unreadable, with INVALID_ARGUMENT (BATCH_TOO_LARGE), and with the
+  // errors of CheckSession, CheckCondition, CheckIncrement and Transaction::ChangeFields.
   absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
                                 NodePredicate is_node, Increments::IsFinished may_fold);
-  // Stores the record of a write without an effect as an event of its own, and returns it with that version.
-  // key: one of the write's keys. At a pair, the answers that show this key then wait for the event.
+  // Stores the request id and outcome of a write that had no effect, as an event of its own. Returns the
+  // record with that event's timestamp. `key` is one of the write's keys. In a pair, replies that involve
+  // this key then wait until the event is confirmed.
   RequestRecord WriteOutcome(RequestRecord request, absl::string_view key, bool is_undoable);
-  // Until this call, an undoable write joins the event of the previous one if it can. Call it before anything
-  // else changes the version vector, and before the event leaves the node.
+  // Closes the open event, so that no further write joins it. Call it before anything else changes the
+  // version vector, and before the event is sent to a peer.
   void EndEvent();
-  // For the proposal's transaction; valid until Write or EndEvent. Sets the proposal's counter if the names
-  // need a new timestamp.
+  // Returns the generator of names for the list elements that the proposal's transaction creates. The
+  // generator is valid until Write or EndEvent. The names contain a timestamp. If there is no open event
+  // whose timestamp they can use, this function issues a new counter and stores it in `proposal->counter`.
   ListNames* ListNamesFor(Proposal* proposal, uint64_t least_counter);
-  // If the operation changes an expiry, puts the present expiry and value of its key into the result.
+  // If the operation changes an expiry, puts the current expiry and value of its key into the result.
   // DATA_LOSS: the version is unreadable.
   absl::Status ReadForResult(const Operation& operation, WriteResult* result);
 
-  // The writes of a primary; see Undoer.
+  // Whether undoable writes are added to the undo log, so that Undoer can roll them back. Only a primary
+  // turns this on.
   bool logs_undoable() const { return logs_undoable_; }
   void LogUndoableWrites(bool is_on) { logs_undoable_ = is_on; }
   uint64_t last_written_counter() const { return last_written_counter_; }
-  uint64_t replaced_bytes() const { return replaced_bytes_; }  // All that were ever read for the undo log.
+  // The total size of all overwritten records that were read for the undo log.
+  uint64_t replaced_bytes() const { return replaced_bytes_; }
 
  private:
   // An operation that will have an effect.
   struct Step {
     Operation* operation;
-    std::optional<VersionVector> known;      // Its causal context, where that exceeds the version vector.
-    std::unique_ptr<Amendments> amendments;  // Null: it writes a base, or the result of a merge.
-    bool has_value = false;                  // For an amendment: the key had a value before.
-    bool revises_header = false;  // It continues a collection whose header the open event has written.
+    // The step's causal context, if it exceeds the node's version vector.
+    std::optional<VersionVector> known;
+    // Null if the step writes a base (a Put or Delete), or a version that combines two concurrent versions
+    // (StoreMerge).
+    std::unique_ptr<Amendments> amendments;
+    bool has_value = false;  // For an amendment: the key had a value before.
+    // The step changes a collection whose header the open event has already written.
+    bool revises_header = false;
   };
 
-  // The event of the latest write, which further ones may join.
+  // The event of the latest write, which further writes may join.
   struct OpenEvent {
     Timestamp timestamp;
     CausalContext causal_context;
@@ -114,11 +131,12 @@ class Writer {
   LocalNode* const node_;
   Group* const group_;
   std::optional<OpenEvent> open_event_;
-  std::optional<ListNames> list_names_;  // Their timestamp is the latest that this writer has taken.
+  std::optional<ListNames> list_names_;  // Their timestamp is the latest one that this writer has issued.
   bool logs_undoable_ = false;
   uint64_t replaced_bytes_ = 0;
   uint64_t last_written_counter_ = 0;
-  std::set<Origin> session_origins_;  // Known only from sessions, and used in causal contexts.
+  // The origins in causal contexts that are known only from client sessions.
+  std::set<Origin> session_origins_;
 };
 
 }  // namespace lamppost::kv

@@ -24,7 +24,7 @@ absl::Status ChangeSearch::Step(const StoreReader& snapshot, size_t visits_max, 
   const absl::StatusOr<State> state = ReadState(snapshot);
   if (!state.ok()) return state.status();
   if (!is_in_pass_) after_counter_ = through_counter_;
-  // A newer snapshot may have lost segments that this pass has yet to read.
+  // Start the pass again if the log of the newer snapshot has been trimmed beyond what the pass still needs.
   if (!is_in_pass_ || (reads_log_ && !LogReachesBack(*state))) BeginPass(*state);
   bytes_max_ = bytes_max;
   snapshot_ = &snapshot;
@@ -63,7 +63,8 @@ bool ChangeSearch::LogReachesBack(const DataState& state) const {
   return true;
 }
 
-// A segment with a high last counter can also hold low ones, so this reads to the end of each origin.
+// Reads each origin's segments to the end, even beyond the wanted range, because a segment with a high last
+// counter can also hold low counters.
 absl::Status ChangeSearch::ReadLog(const StoreReader& snapshot, size_t visits_max) {
   size_t visits = 0;
   const auto visit = [&](uint64_t counter, absl::string_view key) {
@@ -97,7 +98,8 @@ absl::Status ChangeSearch::ReadRecords(const StoreReader& snapshot, size_t visit
     }
     const absl::StatusOr<RecordView> view = ParseRecord(cursor->value());
     if (!view.ok()) return view.status();
-    // An origin that is newer than the pass has no version that `to` covers.
+    // Skip origins that were added to the dictionary since the pass began. `to` covers none of their
+    // versions.
     if (view->origin < spans_.size()) Consider(view->origin, view->counter, cursor->key(), cursor->value());
   }
   if (!cursor->status().ok()) return cursor->status();
@@ -152,9 +154,10 @@ bool ChangeSearch::SpillRun() {
   return true;
 }
 
-// Reads the blocks in the order of their first counters. All changes below the first counter of the next
-// block are then in memory, and at most one block of each run is left over. The blocks of a large event
-// are read in one step, because none of them is ready before the last one.
+// One step of the merge: reads the next blocks in the order of their first counters. All changes below the
+// first counter of the next unread block are then in memory and ready, and at most one block of each run is
+// left over. All blocks of one large event are read in the same step, because none of its changes is ready
+// before the last block.
 absl::Status ChangeSearch::MergeBlocks() {
   constexpr size_t kExtraBlocks = 16;
   found_.erase(found_.begin(), found_.begin() + static_cast<ptrdiff_t>(taken_));
@@ -181,7 +184,7 @@ absl::Status ChangeSearch::MergeBlocks() {
   return absl::OkStatus();
 }
 
-// Leaves the higher counters to a later pass.
+// Frees memory by dropping the changes with the higher counters. A later pass finds them again.
 void ChangeSearch::DropHigherHalf() {
   const auto by_counter = [](const Found& a, const Found& b) { return a.counter < b.counter; };
   const auto middle = found_.begin() + found_.size() / 2;
@@ -203,7 +206,7 @@ void ChangeSearch::Compact() {
   keys_ = std::move(kept);
 }
 
-// The log names a version twice if a repair or a full Sync has stored it again.
+// Also removes duplicates: the log lists a version twice if a repair or a full Sync has stored it again.
 void ChangeSearch::Sort() {
   std::sort(found_.begin(), found_.end(), [this](const Found& a, const Found& b) {
     (*on_progress_)(1);

@@ -1,12 +1,13 @@
 // Finds the keys whose versions lie between two version vectors, in ascending order of their counters.
 //
-// The search reads the log (write_log.h) if that reaches back far enough. Otherwise it scans the records in
-// the order of their keys. Neither source is ordered by counter, so the search sorts. Entries that do not fit
-// into memory go to the store's scratch space in sorted runs, which are merged afterwards (D. Knuth, "The Art
-// of Computer Programming", volume 3, section 5.4). So the source is read once.
+// The search reads the write log (write_log.h) if the log reaches back far enough. Otherwise it scans all
+// records in key order. Neither source is ordered by counter, so the search sorts. If the entries do not fit
+// into memory, it uses an external merge sort: sorted runs go to the store's scratch space (temporary files),
+// and are merged afterwards (D. Knuth, "The Art of Computer Programming", volume 3, section 5.4). So the
+// source is read once.
 //
-// Without room there, the search works in *passes*: each pass reads the source and keeps the lowest remaining
-// counters that fit.
+// If the scratch space is full or not used, the search needs several *passes*. Each pass reads the whole
+// source, and keeps as many of the lowest remaining counters as fit into memory.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_CHANGE_SEARCH_H_
@@ -39,34 +40,37 @@ struct ChangeFilter {
   // Whether to find versions that `to` does not cover.
   enum class Uncovered { kIncluded, kLeftOut };
   Uncovered uncovered = Uncovered::kIncluded;
-  // Whether to use the scratch space, and to return small records. REQUIRES: all steps use the same snapshot.
+  // Whether to sort in the scratch space, and to return small records along with their keys. REQUIRES: all
+  // steps use the same snapshot.
   bool sorts_on_disk = false;
 };
 
 class ChangeSearch {
  public:
-  // A key that has had this version. A later one may have replaced it. Valid until the next Step.
+  // Says that `key` got a version with this timestamp. A later version may have replaced it. Valid until the
+  // next Step.
   struct Change {
     uint64_t counter;
     const Origin& origin;
     absl::string_view key;
-    absl::string_view record;  // May be empty.
+    absl::string_view record;  // The encoded version, or empty if the search has not kept it.
   };
 
   // Finds the versions that `from` does not cover.
   ChangeSearch(VersionVector from, VersionVector to, ChangeFilter filter);
 
-  // Continues the present pass or its merge, or begins the next one. Visits about visits_max keys. The pass
-  // keeps about bytes_max of memory, but always all changes of its lowest counter. With Uncovered::kLeftOut,
-  // each step may use a newer snapshot than the previous one. DATA_LOSS if the store is damaged. REQUIRES:
-  // !HasChange() && !IsDone().
+  // Does a bounded amount of work: continues the current pass or its merge, or begins the next pass. Visits
+  // about visits_max keys. A pass uses about bytes_max of memory, but always keeps all changes of its lowest
+  // counter. With Uncovered::kLeftOut, each step may use a newer snapshot than the previous one. Fails with
+  // DATA_LOSS if the store is corrupt. REQUIRES: !HasChange() && !IsDone().
   absl::Status Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max,
                     OnProgress on_progress = IgnoreProgress);
 
-  // Whether a complete pass has changes left. Changes with the same counter belong to the same pass.
+  // Whether changes are ready for Peek. All changes with the same counter become ready in the same pass.
   bool HasChange() const { return changes() > 0; }
   size_t changes() const { return ready_ - taken_; }
-  // Returns one of them, ordered by counter, origin and key. REQUIRES: index < changes().
+  // Returns one of the ready changes, which are ordered by counter, origin and key. REQUIRES: index <
+  // changes().
   Change Peek(size_t index = 0) const;
   void Pop() { ++taken_; }
   // Whether all changes have been taken.
@@ -74,12 +78,12 @@ class ChangeSearch {
     return !is_in_pass_ && !HasChange() && blocks_.empty() && through_counter_ == UINT64_MAX;
   }
 
-  // The memory for the changes of the present pass.
+  // The memory for the changes of the current pass.
   size_t bytes() const { return found_.size() * sizeof(Found) + keys_.size(); }
   const VersionVector& to() const { return to_; }
 
  private:
-  // The wanted counters of an origin.
+  // The range of counters to find for one origin: above `after`, up to and including `through`.
   struct Span {
     uint64_t after = 0;
     uint64_t through = 0;
@@ -87,11 +91,11 @@ class ChangeSearch {
   struct Found {
     uint64_t counter;
     uint64_t key_offset : 54;    // In keys_.
-    uint64_t record_bytes : 10;  // It follows the key.
+    uint64_t record_bytes : 10;  // The record follows the key in keys_.
     uint32_t key_bytes;
     OriginNumber origin;
   };
-  // A part of a run in the scratch space.
+  // A block of a sorted run in the scratch space.
   struct Block {
     uint64_t first_counter;
     size_t number;
@@ -120,27 +124,28 @@ class ChangeSearch {
   const VersionVector to_;
   const ChangeFilter filter_;
 
-  // The present pass collects the counters above after_counter_, up to through_counter_.
+  // The current pass collects the counters above after_counter_, up to through_counter_.
   uint64_t after_counter_ = 0;
   uint64_t through_counter_ = 0;
   bool is_in_pass_ = false;
   bool reads_log_ = false;
-  std::vector<Origin> origins_;  // By number.
-  std::vector<Span> spans_;      // By number.
-  OriginNumber log_origin_ = 0;  // Whose segments are next.
+  std::vector<Origin> origins_;  // Indexed by OriginNumber.
+  std::vector<Span> spans_;      // Indexed by OriginNumber.
+  OriginNumber log_origin_ = 0;  // The origin whose log segments are read next.
   std::string position_;         // The next key of the source.
   size_t bytes_max_ = 0;
-  const StoreReader* snapshot_ = nullptr;  // These two are valid during a step.
+  const StoreReader* snapshot_ = nullptr;  // This field and the next are valid only during Step.
   std::optional<OnProgress> on_progress_;
 
   std::vector<Found> found_;  // Sorted once the pass is complete.
   std::string keys_;
-  size_t ready_ = 0;  // No change is missing before these.
+  size_t ready_ = 0;  // How many entries of found_ are in their final order.
   size_t taken_ = 0;
 
   bool spills_ = filter_.sorts_on_disk;  // False once the scratch space was full.
   std::unique_ptr<Scratch> scratch_;
-  std::vector<Block> blocks_;  // Not merged yet. After the pass, the one with the lowest counter is last.
+  // The blocks that are not merged yet. After the pass, they are sorted by descending counter.
+  std::vector<Block> blocks_;
   size_t runs_ = 0;
 };
 

@@ -22,8 +22,8 @@ namespace lamppost::kv {
 namespace {
 
 constexpr size_t kStepsForASeek = 2 * Transaction::kStepsForALookup;
-// The memory of rewritten pages, with their copies in the commit. Scattered changes rewrite a few pages each,
-// but together no more than the whole index.
+// Estimates of the memory for rewritten index pages, including their copies in the commit. Each scattered
+// change rewrites a few pages, but all changes together rewrite at most the whole index.
 constexpr uint64_t kPageBytesForAChange = 4096;
 constexpr uint64_t kPageBytesForAnElement = 384;
 
@@ -45,7 +45,8 @@ std::unique_ptr<Collection> Collection::Empty(Transaction* transaction, const st
   return collection;
 }
 
-// The table keeps the progress of a recount. A transaction on the committed data has to repeat it.
+// Loads the index for a read-only transaction. Such a transaction has no table in which to save the progress
+// of a recount, so it has to redo the rest of an unfinished recount itself.
 void Collection::ReadCommittedIndex() {
   const StoreReader* const store = transaction_->store_;
   CollectionIndex::State index;
@@ -171,7 +172,7 @@ uint64_t Collection::Count(Order order, const KeyRange& range) const {
   return count.value_or(0);
 }
 
-// A page does not end between two names with the same position.
+// A page never ends between two names with the same position, because the next page starts at a position.
 Collection::Page Collection::ReadPage(uint64_t position, size_t bytes_max) const {
   constexpr size_t kBytesForAField = 16;
   std::deque<std::pair<std::string, Value>> elements;
@@ -205,7 +206,7 @@ void Collection::CreateStream() {
   Touch();
 }
 
-// As in Redis, a field of a map counts as changed even by the value that it has.
+// Always false for a map: as in Redis, setting a field to its current value counts as a change.
 bool Collection::IsRewrite(const std::string& name, const Value& value) const {
   return kind_ == Value::Kind::kSet || (kind_ == Value::Kind::kSortedSet && Find(name) == value);
 }
@@ -231,7 +232,7 @@ bool Collection::Write(const std::string& name, bool existed, std::optional<Valu
   if (!delta) change.delta.reset();
   if (change.delta) change.delta->Add(*delta);
   if (indexes_changes_) AddToIndex(name, change);
-  // Suppose that one transaction pushes and pops an element of a list. No other node knows its name, so it
+  // If this transaction has both pushed and popped a list element, no other node can have the element, so it
   // needs no tombstone.
   if (!change.value && !change.existed && kind_ == Value::Kind::kList) changes_.erase(it);
   return existed;
@@ -269,8 +270,9 @@ void Collection::SetStream(const StreamState& stream) {
   CreateStream();
 }
 
-// A tombstone costs at most as much as a new element, because the undo log copies the record that it
-// replaces. Half of the remaining memory stays free for the rest of the transaction.
+// Estimates each tombstone like a new element, because the undo log copies the record that the tombstone
+// replaces. The take may use only half of the remaining memory, and leaves the other half to the rest of the
+// transaction.
 bool Collection::Take() {
   if (kind_ != Value::Kind::kList || read_elements_.size() < std::max(stored_size_, size_)) return false;
   const uint64_t bytes = size_ * (VersionMemoryBytes(key_.size(), 0) + kPageBytesForAnElement) +
@@ -289,8 +291,9 @@ bool Collection::Take() {
   return true;
 }
 
-// Additions come first, so that a node never sees the collection empty in between. Each of the two kinds is
-// in the natural order, so every node changes its index leaf by leaf.
+// Additions come before removals, so that no node sees the collection empty in between. Additions and
+// removals are each sorted in the natural order, so that every node updates its index one leaf after the
+// other.
 void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>& expiry,
                                 std::vector<Operation>* operations) {
   const size_t header = operations->size();

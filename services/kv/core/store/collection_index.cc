@@ -16,16 +16,16 @@
 namespace lamppost::kv {
 namespace {
 
-// A change at a random position rewrites a whole page. The changes of a list or stream share the pages at its
-// ends.
+// A change at a random position rewrites a whole page, so most kinds use small pages. Lists and streams
+// change at their ends, where many changes share a page, so they use larger pages.
 constexpr size_t kIndexPageBytes = 768;
 constexpr size_t kQueuePageBytes = 2048;
 
 constexpr uint64_t kSignBit = uint64_t{1} << 63;
-// In an entry's value, the byte behind the counter is the kind of the copied bytes, or this.
+// In an entry's value, the byte after the counter is the Value::Kind of the copied value, or kNotCopied.
 constexpr uint8_t kNotCopied = 2;
 
-// The results sort as the scores do.
+// Maps a score to an unsigned integer with the same sort order.
 uint64_t SortableBits(double score) {
   const auto bits = absl::bit_cast<uint64_t>(score == 0 ? 0.0 : score);
   return (bits & kSignBit) != 0 ? ~bits : bits | kSignBit;
@@ -43,7 +43,7 @@ std::string ValueOf(const IndexEntry& entry) {
   return value;
 }
 
-// Returns false if the value is damaged.
+// Returns false if the value is corrupt.
 bool ParseIndexValue(absl::string_view value, IndexEntry* entry) {
   Decoder decoder(value);
   entry->counter = decoder.Varint();
@@ -53,7 +53,8 @@ bool ParseIndexValue(absl::string_view value, IndexEntry* entry) {
   return decoder.ok();
 }
 
-// The generation has its length in front, so that it is short and sorts as a number.
+// Encodes the generation as a length byte and its significant bytes, so that it is short and sorts
+// numerically.
 std::string TreeKeyOf(uint64_t generation, Order order, absl::string_view order_key = "") {
   std::string tree_key(1, static_cast<char>(order));
   for (; generation != 0; generation >>= 8) tree_key.insert(tree_key.begin(), static_cast<char>(generation));
@@ -69,7 +70,8 @@ std::string NaturalTreeKey(uint64_t generation, Value::Kind kind, absl::string_v
   return tree_key;
 }
 
-// Returns an empty key if the element is not in a second order. value: its value in the natural order.
+// Returns the element's tree key in its second order, or an empty key if it has none. `value` is the value of
+// its entry in the natural order.
 std::string SecondTreeKey(uint64_t generation, Value::Kind kind, absl::string_view name,
                           absl::string_view value) {
   IndexEntry entry;
@@ -170,7 +172,8 @@ absl::Status CollectionIndex::Walk(Order order, const KeyRange& range, Direction
                       [&](absl::string_view, Order, const IndexEntry& entry) { return visit(entry); });
 }
 
-// The ranked order of the present generation is the end of the tree, so no stale entry counts.
+// The entries of the current generation's ranked order are the last ones in the tree, so counting from a key
+// to the end of the tree never includes stale entries.
 absl::StatusOr<uint64_t> CollectionIndex::Count(Order order, const KeyRange& range) const {
   LAMPPOST_CHECK(order == RankedOrderOf(kind_) || order == Order::kByConsumer, "the order has counts");
   const absl::StatusOr<uint64_t> from_start =
@@ -240,7 +243,7 @@ std::string CollectionIndex::StartGeneration() {
   return FirstTreeKey(std::exchange(generation_, generation_ + 2));
 }
 
-// Stores the entry in the odd generation below the present one, where no read finds it.
+// Stores the entry in the odd generation below the current one, where no read finds it.
 absl::StatusOr<std::string> CollectionIndex::AddStale(absl::string_view name, uint64_t counter) {
   std::string tree_key = NaturalTreeKey(generation_ - 1, kind_, name);
   const absl::Status status =

@@ -1,9 +1,12 @@
-// The live elements of one collection in the order of reads, and their number.
+// A sorted index of the live elements of one collection, with their count.
 //
-// The index is local to a node, and derived from the versions of the elements. Reads need nothing else, so
-// they pass neither tombstones nor deleted elements. It is one PageTree, whose keys begin with a
-// *generation*. A new generation empties the index at once; the entries of older ones are *stale* until a
-// sweep has looked at their elements. docs/internals/on-disk-format.md specifies the bytes.
+// The index is local to a node, and derived from the versions of the elements. Reads go through the index, so
+// they never have to skip tombstones or dead elements (cutoff.h).
+//
+// The index is one PageTree, whose keys (*tree keys*) begin with a *generation* number. Starting a new
+// generation empties the index in constant time. The entries of older generations are *stale*: reads ignore
+// them, and they stay until the background sweep (collections.h) has examined their elements.
+// docs/internals/on-disk-format.md specifies the bytes.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_INDEX_H_
@@ -25,49 +28,51 @@
 
 namespace lamppost::kv {
 
-// The orders of an index, each with its *order keys*.
+// The sort orders of an index. An *order key* is the sort key of an element in one of these orders.
 enum class Order : char {
-  // Lists and streams go by their names. The others go by PositionOf, so that a scan needs no state, and a
-  // random element one seek.
+  // Lists and streams are sorted by element name. The other kinds are sorted by PositionOf, a hash of the
+  // name, so that a scan cursor is a plain number, and a random element takes one seek.
   kNatural = 'n',
-  // The *second orders* are derived from the values of the elements.
-  kByScore = 's',     // Only sorted sets: by score, and then by member.
-  kByConsumer = 'c',  // Only the pending entries of streams. The names of its entries are their order keys.
+  // The following *second orders* are secondary indexes, derived from the values of the elements.
+  kByScore = 's',  // Only sorted sets: by score, and then by member.
+  // Only the pending entries of streams, by consumer. In this order, IndexEntry::name is the order key.
+  kByConsumer = 'c',
 };
 
 inline bool IsOrderedByName(Value::Kind kind) {
   return kind == Value::Kind::kList || kind == Value::Kind::kStream;
 }
 
-// Returns the order in which the elements have ranks. Maps and sets have none, so their changes rewrite fewer
-// pages.
+// Returns the order in which the index can find an element by rank. Maps and sets have no such order, which
+// lets their changes rewrite fewer pages.
 std::optional<Order> RankedOrderOf(Value::Kind kind);
 
-// A hash of the name, below kPositionsEnd. JavaScript clients hold it exactly in a number.
+// The *position* of an element is a hash of its name, below kPositionsEnd. It has 52 bits, so that JavaScript
+// clients can hold it exactly in a number.
 inline constexpr uint64_t kPositionsEnd = uint64_t{1} << 52;
 uint64_t PositionOf(absl::string_view name);
 // The natural order key of a map, set or sorted set that precedes all names at this position.
 std::string PositionKey(uint64_t position);
-// The order key of a member by score. REQUIRES: the score is no NaN.
+// The order key of a member in Order::kByScore. REQUIRES: the score is not NaN.
 std::string ScoreKey(double score, absl::string_view member = "");
 // The order key that follows all members with this score.
 std::string ScoreEndKey(double score);
 
-// Points into an entry of the index.
+// An entry of the index. Its views point into memory of the index or the caller.
 struct IndexEntry {
   absl::string_view name;
-  uint64_t counter = 0;  // Of the element's version.
+  uint64_t counter = 0;  // The Lamport counter of the element's version.
   Value::Kind kind = Value::Kind::kText;
-  std::optional<absl::string_view> bytes = {};  // Unset: only the element's version has them.
-  double score = 0;                             // The only other field in Order::kByScore.
+  std::optional<absl::string_view> bytes = {};  // The value. If unset, read it from the element's version.
+  double score = 0;  // Set only in Order::kByScore, whose entries have just a name and a score.
 };
 
 class CollectionIndex {
  public:
   struct State {
-    uint64_t generation = 2;  // Even.
+    uint64_t generation = 2;  // Always even. AddStale uses the odd generations.
     uint64_t size = 0;
-    uint64_t group_elements = 0;  // A part of `size`.
+    uint64_t group_elements = 0;  // How many of the `size` elements are group elements.
     PageTree::State tree;
   };
 
@@ -77,7 +82,7 @@ class CollectionIndex {
   // Returns the common prefix of all keys of a collection in Space::kIndex.
   static std::string PrefixOf(absl::string_view key, Value::Kind kind);
 
-  // With a page size of 0, the index chooses it. Errors of all functions are those of PageTree.
+  // If options.page_bytes is 0, the index chooses the page size. All functions return the errors of PageTree.
   CollectionIndex(const PageTree::Options& options, absl::string_view key, Value::Kind kind, State state);
   // As PageTree::Fork and PageTree::WriteTo.
   CollectionIndex Fork() const { return {*this, tree_.Fork()}; }
@@ -90,7 +95,7 @@ class CollectionIndex {
   // Returns nothing if the index lacks the element. The result points into `name` and `buffer`.
   absl::StatusOr<std::optional<IndexEntry>> Find(absl::string_view name, std::string* buffer) const;
   // Visits the entries in a range of order keys, except for the first `skips`, until `visit` returns false.
-  // It must not change the index. REQUIRES: with skips, the order is ranked.
+  // `visit` must not change the index. REQUIRES: if skips > 0, `order` is RankedOrderOf the kind.
   absl::Status Walk(Order order, const KeyRange& range, Direction direction, uint64_t skips,
                     absl::FunctionRef<bool(const IndexEntry&)> visit) const;
   // Returns the number of entries in a range. REQUIRES: the order is ranked, or it is Order::kByConsumer and
@@ -101,14 +106,15 @@ class CollectionIndex {
   absl::StatusOr<bool> Put(const IndexEntry& entry);
   absl::StatusOr<bool> Remove(absl::string_view name);
 
-  // From now on, the changes of the second order wait for Settle, which applies them leaf by leaf. Until
-  // then, only Find, Put, Remove, AddStale, ReadStale and walks in the natural order may be used.
+  // After DeferSecondOrder, changes of the second order are buffered until Settle applies them in sorted
+  // order, which is faster. While changes are buffered, use only Find, Put, Remove, AddStale, ReadStale and
+  // walks in the natural order.
   void DeferSecondOrder() { defers_second_order_ = true; }
   absl::Status Settle(absl::FunctionRef<void()> on_change);
 
-  // Makes all entries stale, and returns a tree key before them.
+  // Empties the index by making all entries stale. Returns a tree key that precedes these entries.
   std::string StartGeneration();
-  // Adds a stale entry for an element that the index lacks. Returns the tree key of the entry.
+  // Adds a stale entry for an element, so that the sweep will examine it. Returns the tree key of the entry.
   absl::StatusOr<std::string> AddStale(absl::string_view name, uint64_t counter);
 
   struct StaleEntry {
@@ -116,8 +122,8 @@ class CollectionIndex {
     std::optional<std::string> name;  // Unset: the entry belongs to the second order.
     uint64_t counter = 0;
   };
-  // Returns up to count_max stale entries from a tree key on; fewer if their names are long, none only at the
-  // end.
+  // Returns up to count_max stale entries, starting at the tree key `from`. Returns fewer if their names are
+  // long, and none only at the end.
   absl::StatusOr<std::vector<StaleEntry>> ReadStale(absl::string_view from, size_t count_max) const;
   absl::Status RemoveStale(absl::string_view tree_key) { return tree_.Remove(tree_key).status(); }
 

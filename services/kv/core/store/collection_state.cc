@@ -86,8 +86,9 @@ absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
   return decoder.IsValid() ? absl::OkStatus() : DamagedRecord("collection");
 }
 
-// The version of an incremented element may hold another value than the one that it shows. A second
-// order needs the value, too.
+// Copies short values into the index. A long value is copied in two cases: if the element was incremented,
+// because its version may then hold a value other than `shown`; and if a second order (collection_index.h) is
+// derived from the value.
 IndexEntry IndexEntryOf(absl::string_view name, const Version& version, const Value& shown,
                         Value::Kind kind) {
   const bool is_copied = shown.bytes.size() <= CollectionIndex::kCopiedBytesMax ||
@@ -97,8 +98,8 @@ IndexEntry IndexEntryOf(absl::string_view name, const Version& version, const Va
           is_copied ? std::make_optional<absl::string_view>(shown.bytes) : std::nullopt};
 }
 
-// An entry may be older than its element. The element was then indexed again, or got a new stale entry, when
-// it changed.
+// Skipping an entry by its counter is safe even if the element has a newer version by now: when the element
+// changed, it was indexed again or got a new stale entry.
 absl::Status ContinueRecount(Value::Kind kind, FindElement find, OnRecounted on_recounted,
                              CollectionIndex* index, CollectionState* state, size_t* budget) {
   constexpr size_t kEntriesAtOnce = 1024;

@@ -1,4 +1,4 @@
-// tests/merging has the results of concurrent writes. These tests are about the index and the sweep.
+// Tests of the index and the sweep of collections. tests/merging covers the results of concurrent writes.
 #include "services/kv/core/store/collection.h"
 
 #include <gtest/gtest.h>
@@ -26,7 +26,7 @@ class CollectionTest : public testing::TransactionTest {
  protected:
   using Kind = Value::Kind;
   using Texts = std::vector<std::string>;
-  static constexpr int kLarge = 5000;  // More than a group sweeps.
+  static constexpr int kLarge = 5000;  // More elements than the sweep handles in one group.
 
   static Steps AddMembers(int first, int end) {
     return [=](Transaction* t) {
@@ -222,7 +222,7 @@ TEST_F(CollectionTest, EmptiedAndExpiredCollectionsLeaveNothing) {
   ExpectNothingLeft();
 }
 
-// Only a scan of the store can meet the markers of deleted records.
+// Reads must not scan the store, because only a scan is slowed down by RocksDB's deletion markers.
 TEST_F(CollectionTest, NoKindScansTheStoreOrReadsRemovedElements) {
   struct PointReader : StoreReader {
     absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {

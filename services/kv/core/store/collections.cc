@@ -11,10 +11,11 @@
 namespace lamppost::kv {
 namespace {
 
-// No client's key begins with it.
+// No client key begins with this prefix.
 constexpr absl::string_view kSweepPrefix("\0", 1);
 
-// The pages that a group keeps after reading them, because a change usually follows.
+// How many bytes of index pages a group may cache after reading them, because a read of a page is usually
+// followed by a change of that page.
 constexpr size_t kKeptPageBytesMax = size_t{4} << 20;
 
 bool HasLiveWrite(const VersionVector& newest, const Cutoff& cutoff) {
@@ -43,7 +44,7 @@ void NoteStale(const std::string& tree_key, CollectionState* state) {
 
 }  // namespace
 
-// Its value has one byte for each kind.
+// The value under this key has one byte for each kind of collection that needs the sweep.
 std::string SweepKey(absl::string_view key) {
   return absl::StrCat(kSweepPrefix, key);
 }
@@ -132,7 +133,8 @@ void Collections::AnnounceGrowth(const Loaded& collection) {
   if (!HasFields(collection.kind)) table_->key_changes()->Of(collection.key).has_grown = true;
 }
 
-// For an empty index, it only resets the bounds of the writes.
+// Empties the index by making its entries stale. If the index is already empty, this only resets its
+// summaries.
 void Collections::StartGeneration(Loaded* collection) {
   CollectionState& state = collection->state;
   Settle(collection);
@@ -165,7 +167,8 @@ void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_v
   if (collection->kind == Value::Kind::kList && !name.empty()) {
     const bool is_first = !has_any({"", std::string(name)}, Direction::kForward);
     const bool is_last = !has_any({absl::StrCat(name, kSweepPrefix), ""}, Direction::kBackward);
-    // A single element was pushed to the side that its name shows, and a queue pops it at the other side.
+    // The only element of a list is both first and last. For a push, report the side that its name encodes.
+    // For a pop, report the other side, as for a queue.
     const bool prefers_first = (name[0] == '\0') == (kind == KeyEvent::Kind::kElementsAdded);
     if (is_last) event.position = KeyEvent::Position::kLast;
     if (is_first && (!is_last || prefers_first)) event.position = KeyEvent::Position::kFirst;
@@ -173,7 +176,7 @@ void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_v
   events.push_back(event);
 }
 
-// Lets the sweep visit an element that has dead writes.
+// Adds a stale entry for an element that has dead writes, so that the sweep will visit it.
 void Collections::AddStale(Loaded* collection, absl::string_view name, const Version& version) {
   const absl::StatusOr<std::string> tree_key = collection->index.AddStale(name, version.timestamp.counter);
   if (!tree_key.ok()) return status_.Update(tree_key.status());
@@ -204,7 +207,7 @@ void Collections::OnElement(const ElementKey& element, bool was_tombstone, size_
   if (!was_indexed.ok()) return status_.Update(was_indexed.status());
   if (*was_indexed && !part_before) return status_.Update(DamagedRecord("index"));
   if (*was_indexed) {
-    // The sum comes from the disk, so damage can make it too low.
+    // The sum was read from the disk, so corruption can make it too low. Avoid an underflow.
     const uint64_t bytes = LiveBytesOf(element.key.size() + element.name.size(), value_bytes_before);
     state.indexed_bytes -= std::min(state.indexed_bytes, bytes);
     state.indexed_hash = Subtract(state.indexed_hash, *part_before);
@@ -226,14 +229,17 @@ void Collections::OnElement(const ElementKey& element, bool was_tombstone, size_
   if (!state.has_header) return;
   KeyChanges* const changes = table_->key_changes();
   KeyChange& change = changes->Of(collection->key);
-  change.is_modified = true;  // Also if the element was dropped, and so has no new version.
+  change.is_modified = true;  // The table sets this for a new version, but not for a dropped element.
   if (NamesAGroup(element)) AnnounceGrowth(*collection);
   if (changes->has_events() && collection->IsEmptied()) change.events.push_back({KeyEvent::Kind::kDeleted});
 }
 
-// | the indexed elements            | the index      | a recount follows                        |
-// | are all live, before and after  | stays          | if a stale entry may be live             |
-// | otherwise                       | becomes stale  | the same; so not after a plain deletion  |
+// Applies a new cutoff. A recount follows if any stale entry may be live under the new cutoff, which is not
+// the case after a plain deletion.
+//
+// | the indexed writes                            | the index     |
+// | are all live under the old and the new cutoff | is kept       |
+// | may include a dead one                        | becomes stale |
 void Collections::SetCutoff(Loaded* collection, Cutoff cutoff) {
   CollectionState& state = collection->state;
   if (state.cutoff == cutoff) return;
@@ -268,8 +274,8 @@ void Collections::SetHeader(Loaded* collection, bool has_header, Cutoff cutoff) 
   Report(collection, KeyEvent::Kind::kElementsAdded, "", {});
 }
 
-// Once the key has another type, its later versions no longer update this collection. The sweep reads their
-// cutoff instead.
+// After the key has changed its type, its later versions no longer update the state of the old collection.
+// Instead, the sweep reads the cutoff from the key's current version (EndOrphans).
 void Collections::OnHeader(const std::string& key, std::optional<Value::Kind> kind_before,
                            const Version* after) {
   const bool is_header = after != nullptr && after->IsHeader();
@@ -284,7 +290,7 @@ void Collections::OnHeader(const std::string& key, std::optional<Value::Kind> ki
   SetHeader(collection, true, std::move(amendments.cutoff));
 }
 
-// After a damaged element, the recount stays where it is.
+// If an element is corrupt, the recount makes no progress, but does not fail the group.
 void Collections::Recount(Loaded* collection, size_t* budget) {
   if (!collection->state.is_recounting) return;
   const auto key_of = [&](absl::string_view name) {
@@ -306,8 +312,10 @@ void Collections::Recount(Loaded* collection, size_t* budget) {
   if (!collection->state.is_recounting) --state_->recounts;
 }
 
-// Elements can arrive before their header. Once the version vector covers them, their header has arrived,
-// too. If they still have none, they are dead.
+// Handles *orphans*: stored elements whose key has no header of their kind. Elements can arrive before their
+// header, so an orphan is not necessarily dead. But once the version vector covers the elements, their header
+// has arrived, too. If the key still has no such header then, this function raises the cutoff over the
+// elements.
 void Collections::EndOrphans(Loaded* collection) {
   const absl::StatusOr<const Version*> version = table_->Find(collection->key);
   if (!version.ok()) return;
@@ -317,17 +325,19 @@ void Collections::EndOrphans(Loaded* collection) {
   SetCutoff(collection, std::move(cutoff));
 }
 
-// The sweep waits for these writes, because one of them may tell the ledger to keep the dead elements.
+// The sweep waits for the writes in the causal context, because one of them may be an EndedWrites record
+// (conflict.h), which says that the dead elements must be copied to the conflict ledger first.
 bool Collections::IsComplete(const Version& version, uint64_t stable_counter) const {
   return version.timestamp.counter <= stable_counter || IsWithin(state_->version_vector, version);
 }
 
-// A dead element goes without a tombstone, because the header ends it at every node. It must stay while it
-// may have to beat a lower version that is live:
+// A dead element is dropped without a tombstone, because every node derives the deletion from the header. But
+// the dead version must stay as long as an older, live version of the element could still arrive. Otherwise
+// the older version would have nothing to lose against, and would revive the element:
 //
-// | the element's version                     | goes                                     |
-// | is below the base or the closed counter   | at once: all lower versions are dead     |
-// | is dead otherwise                         | when no lower version can arrive         |
+// | the element's version                   | is dropped                                             |
+// | is below the base or the closed counter | immediately, because all older versions are dead, too  |
+// | is dead for another reason              | once it is stable, so that no older version can arrive |
 uint64_t Collections::DropIfDead(const Loaded& collection, const std::string& stored_key,
                                  uint64_t stable_counter) {
   const Cutoff& cutoff = collection.state.cutoff;
@@ -344,7 +354,8 @@ uint64_t Collections::DropIfDead(const Loaded& collection, const std::string& st
   return table_->Drop(stored_key).ok() ? 0 : UINT64_MAX;
 }
 
-// `stale_from` follows the cursor until an entry has to stay.
+// Visits the stale entries, drops their dead elements, and removes the entries. `stale_from` advances with
+// the cursor until the first entry that has to stay.
 void Collections::DropStale(Loaded* collection, uint64_t stable_counter, size_t* budget) {
   CollectionState& state = collection->state;
   if (state.cursor.empty()) {

@@ -1,7 +1,9 @@
-// Keeps the indexes of all collections in step with the table's versions, and sweeps their dead elements.
+// Keeps the indexes of all collections consistent with the table's versions, and runs the *sweep*: the
+// background task that drops dead elements (cutoff.h) from the store.
 //
-// An element is *shown* if it is in the index and the key has its header. DataState::hash has only the shown
-// elements, so it does not depend on how far a node has swept. DataState::hidden_hash has the others.
+// An element is *shown*, that is, visible to reads, if it is in the index and its key has a header of the
+// same kind. DataState::hash includes only the shown elements, so it does not depend on how far a node has
+// swept. DataState::hidden_hash includes the other stored elements.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTIONS_H_
@@ -31,21 +33,23 @@ std::string SweepKey(absl::string_view key);
 
 class Collections {
  public:
-  // A collection that this group has read or changed.
+  // A collection that the current group (table.h) has read or changed.
   struct Loaded {
     std::string key;
     Value::Kind kind;
     CollectionIndex index;
     CollectionState state;
-    bool was_stored = false;  // These four describe the store.
+    bool was_stored = false;  // This field and the next three describe the committed state.
     bool was_emptied = false;
     bool needed_sweep = false;
     uint64_t stored_shown_bytes = 0;
     bool is_changed = false;
-    Timestamp reported = {};  // The version of the latest key event since the header was written.
-    Timestamp taken = {};     // The version of the latest take, whose removals have no key events.
+    // The element version for which the latest key event was reported since the header was written.
+    Timestamp reported = {};
+    // The timestamp of the latest take (Transaction::Delete). Its removals are not reported as key events.
+    Timestamp taken = {};
 
-    bool IsEmptied() const;  // Its header has no purpose any more.
+    bool IsEmptied() const;  // Whether the collection still has a header, but no elements.
     bool NeedsSweep() const;
   };
 
@@ -54,39 +58,45 @@ class Collections {
   // As in ReplicatorOptions.
   void set_page_bytes(size_t bytes) { pages_.page_bytes = bytes; }
 
-  // The first error of the index. It may then contradict the versions, so the group must not be committed.
+  // The first error of any index. The index may then contradict the versions, so the group must not be
+  // committed.
   const absl::Status& status() const { return status_; }
 
   const std::map<std::string, Loaded, std::less<>>& loaded() const { return loaded_; }
-  // Never null; valid until WriteTo. The index may not be settled.
+  // Loads a collection. Never null; valid until WriteTo. The index may have buffered changes of its second
+  // order (CollectionIndex::DeferSecondOrder).
   const Loaded* Find(absl::string_view key, Value::Kind kind) { return Load(key, kind); }
-  // The same, after as much of a recount as a command may wait for, and with a settled index.
+  // As Find, but first continues any recount for up to kRecountBudgetMax, and applies the buffered changes.
   const Loaded* FindCounted(absl::string_view key, Value::Kind kind);
-  // Whether a key with a header of this kind exists, apart from its expiry.
+  // Whether a key that has a header of this kind exists for clients, ignoring its expiry. An empty collection
+  // does not exist, unless it is a stream.
   bool Exists(absl::string_view key, Value::Kind kind);
 
   // False only if the store has no version of the element.
   bool MayBeStored(const ElementKey& element);
 
-  // The table calls these two after each change. `after` may be null. Parts are those of the content hash,
-  // which the table has removed from the hidden hash and added to it.
+  // The table calls OnElement after each change of an element, and OnHeader after each change of any other
+  // key. `after` is null if the version was dropped. `part_before` and `part_after` are the element's
+  // ContentHash::PartOf. The table has already removed `part_before` from DataState::hidden_hash, and added
+  // `part_after`.
   void OnElement(const ElementKey& element, bool was_tombstone, size_t value_bytes_before,
                  const std::optional<Hash128>& part_before, const Version* after,
                  const std::optional<Hash128>& part_after);
   void OnHeader(const std::string& key, std::optional<Value::Kind> kind_before, const Version* after);
 
-  // Whether dead elements of the key remain. Its tombstone must then stay, or they could become live again.
+  // Whether dead elements of the key remain in the store. If so, the key's tombstone must not be collected:
+  // it holds the cutoff, without which these elements could become live again.
   bool IsSweeping(absl::string_view key) const;
   struct SweepLimits {
     size_t visits_max;
     uint64_t stable_counter;       // Horizon::stable.
-    uint64_t unconfirmed_counter;  // No write below it can be undone.
+    uint64_t unconfirmed_counter;  // No write below this counter can be rolled back.
   };
-  // Continues the sweep over all collections that need it, or begins one if it may find something to do.
-  // Returns the keys whose headers have no elements.
+  // Continues the sweep over all collections that need it, or begins a new sweep if anything has changed
+  // since the last one. Returns the keys whose collections have a header but no elements.
   std::vector<std::string> Sweep(const SweepLimits& limits);
   bool IsSweeping() const { return !sweep_position_.empty(); }
-  // Lets the next sweep run although nothing has changed here.
+  // Makes the next call of Sweep run even if the stable counter has not changed.
   void RepeatSweep() { swept_stable_counter_.reset(); }
 
   // Moves all changes into the batch, and returns whether there are any.
@@ -95,7 +105,7 @@ class Collections {
  private:
   Loaded* Load(absl::string_view key, Value::Kind kind);
   void Settle(Loaded* collection);
-  // Moves a part between the two hashes.
+  // Show moves a part from DataState::hidden_hash to DataState::hash, and Hide moves it back.
   void Show(const Loaded& collection, const Hash128& part);
   void Hide(const Loaded& collection, const Hash128& part);
   void Count(Loaded* collection, absl::string_view name, const Version& version, const Hash128& part);
@@ -105,27 +115,30 @@ class Collections {
   void Recount(Loaded* collection, size_t* budget);
   void AnnounceGrowth(const Loaded& collection);
   void Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name, const Timestamp& version);
-  // Returns false if the budget has ended before the work.
+  // Sweeps one collection. Returns false if the budget ran out before the work was done.
   bool Visit(Loaded* collection, const SweepLimits& limits, size_t* budget);
-  // Whether all writes that the version knew have arrived, or never will.
+  // Whether each write in the version's causal context has either arrived on this node or will never arrive.
   bool IsComplete(const Version& version, uint64_t stable_counter) const;
   void AddStale(Loaded* collection, absl::string_view name, const Version& version);
   void EndOrphans(Loaded* collection);
   void DropStale(Loaded* collection, uint64_t stable_counter, size_t* budget);
-  // Returns the Horizon::stable that the element has to wait for, or 0 if its stale entry can go.
+  // Drops the element if it is dead and no longer needed. Returns 0 if its stale entry can be removed, and
+  // otherwise the Horizon::stable that the element has to wait for (UINT64_MAX after an error).
   uint64_t DropIfDead(const Loaded& collection, const std::string& stored_key, uint64_t stable_counter);
-  // lists: the new values of the SweepKeys.
+  // Adds the collection to the record under its SweepKey, or removes it. `lists` collects the new values of
+  // these records.
   void Schedule(const Loaded& collection, std::map<std::string, std::string>* lists);
 
   DataState* const state_;
   Table* const table_;
   size_t spare_page_bytes_;
   PageTree::Options pages_;
-  std::map<std::string, Loaded, std::less<>> loaded_;  // By prefix.
-  Loaded* last_loaded_ = nullptr;                      // A write uses its collection several times in a row.
+  std::map<std::string, Loaded, std::less<>> loaded_;  // By CollectionIndex::PrefixOf.
+  Loaded* last_loaded_ = nullptr;  // A cache: a write uses its collection several times in a row.
   absl::Status status_;
-  std::string sweep_position_;                    // Where the present sweep continues; empty: no sweep.
-  std::optional<uint64_t> swept_stable_counter_;  // At the start of the last sweep, if nothing is new since.
+  std::string sweep_position_;  // Where the current sweep continues; empty: no sweep.
+  // The stable counter at the start of the last sweep. Reset when there is new work for the sweep.
+  std::optional<uint64_t> swept_stable_counter_;
 };
 
 }  // namespace lamppost::kv

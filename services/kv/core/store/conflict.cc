@@ -66,9 +66,10 @@ bool IsLedgerKey(absl::string_view key) {
   return IsConflictKey(key) || IsEndedWritesKey(key) || absl::StartsWith(key, kLedgerDroppedPrefix);
 }
 
-// Contains a hash of the client's key, because several keys of a batch can lose with the same timestamp. The
-// key itself may be too long for a system key and contain characters that a system key cannot. The same holds
-// for fields. Two losers with the same latest write can still differ in their other increments.
+// The entry's key contains a hash of the client's key, because several keys of a batch can lose with the same
+// timestamp. It uses hashes because keys and fields may be too long for a system key, or contain characters
+// that a system key cannot. It also contains a hash of the loser's amendments, because two losers with the
+// same latest write can differ in their other increments.
 std::string ConflictKey(const Conflict& conflict) {
   const std::string& amendments = conflict.loser.amendments;
   return absl::StrCat(ConflictKeyStart(conflict.loser.timestamp),
@@ -144,7 +145,8 @@ absl::StatusOr<Conflict> ReadConflict(absl::string_view stored_key, const Versio
   return conflict;
 }
 
-// A client that finds its key expired has seen none of the elements.
+// If the winner's node missed an extension of the expiry, the winner's client saw the key as expired, and so
+// saw none of the elements. `seen` is empty in that case.
 EndedWrites EndedWrites::Of(std::string key, const Version& winner, const Version& loser, Cutoff merged) {
   const DecidedBy rule = RuleOf({.key = "", .loser = loser, .winner = winner});
   const Timestamp end = rule == DecidedBy::kBase ? merged.base : LatestContent(winner).timestamp;

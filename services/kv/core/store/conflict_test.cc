@@ -115,7 +115,8 @@ TEST(Conflict, KeepsAResolutionWhenMergedWithAnOpenEntry) {
   EXPECT_FALSE(CorrectedLedgerRecord(key, EncodeConflict(open), EncodeConflict(open)));
 }
 
-// B knew its writes up to 30, and had deleted those before 5. A had seen them up to 10, and deletes at 20.
+// B's header knew B's writes up to 30, and its cutoff covered those before 5. A had seen B's writes up to 10,
+// and deletes the key at 20.
 EndedWrites ExampleOfEndedWrites() {
   const Origin b{"B", 1};
   EndedWrites ended;

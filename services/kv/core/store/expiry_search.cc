@@ -9,8 +9,9 @@
 namespace lamppost::kv {
 namespace {
 
-// How far a sweep looks for the next expiry, because the store may have to skip the entries of renewed
-// values. Only if nothing has expired for that long, the next sweep looks to the end.
+// How far beyond the due entries a sweep looks for the next expiry. The limit matters because RocksDB may
+// have to skip the deleted entries of many renewed values. If a sweep finds nothing within this range, the
+// next sweep looks to the end of the index.
 constexpr uint64_t kLookAheadMs = 10'000;
 
 }  // namespace

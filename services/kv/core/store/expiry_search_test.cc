@@ -10,7 +10,7 @@
 namespace lamppost::kv {
 namespace {
 
-// Handled entries stay in the index. They stand for the deletion markers over which RocksDB has to skip.
+// These tests leave handled entries in the index, to simulate the deletion markers that RocksDB has to skip.
 class ExpirySearchTest : public ::testing::Test {
  protected:
   void Store(const std::string& node_id, uint64_t expires_unix_ms, const std::string& key) {

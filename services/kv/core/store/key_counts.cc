@@ -113,7 +113,8 @@ void KeyCounts::AddElements(const Entry& header, uint64_t bytes, int sign) {
   if (Includes(header)) live_bytes_ += bytes * sign;
 }
 
-// Even a value that does not count changes the record, because the stored position may be before it.
+// Sets is_changed_ even if the position has passed the value. The position in the stored counts may still be
+// before the value, so the stored counts would be wrong unless they are written again.
 void KeyCounts::AddUnlessPassed(const Entry& entry, int sign) {
   is_changed_ = true;
   if (entry.expires_unix_ms != 0) positions_.try_emplace(entry.writer);

@@ -1,12 +1,13 @@
-// The number of keys in each database (databases.h) and the size of the *live data*, which is these keys with
-// their shown elements. Both are kept up to date with every change.
+// The number of keys in each Redis database (databases.h), and the size of the *live data*: these keys with
+// their visible elements. Both are updated with every change.
 //
-// A value also ends without a change, when it expires. So the counts have a *position* for each writer in the
-// index of expiries, and leave out the values before it. MoveTo passes the entries between that position and
-// the present, and the replicator does so regularly. A reader therefore has few entries to pass.
+// A value also disappears without any write, when it expires. To account for that, the counts keep a
+// *position* in the expiry index for each writer (node id), and exclude the values whose entries are before
+// that position. MoveTo advances the positions to the current time, and subtracts the values whose entries it
+// *passes*. The replicator calls MoveTo regularly, so a reader has only a few entries left to pass.
 //
-// The entry of an extended value is earlier than its expiry (RecordView::extension_ms). When the replicator
-// passes such an entry, it stores the value again with a new one.
+// A value whose expiry was extended keeps its old, earlier entry in the index (RecordView::extension_ms).
+// When a position passes such an entry, the replicator stores the value again with a new entry.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_KEY_COUNTS_H_
@@ -32,7 +33,7 @@ namespace lamppost::kv {
 
 class KeyCounts {
  public:
-  // When the replicator moves the counts, an entry whose value it reads counts as this many visits.
+  // In the replicator's calls of MoveTo, an entry whose value must be read costs this many visits.
   static constexpr size_t kVisitsForARead = 8;
 
   struct Count {
@@ -42,7 +43,7 @@ class KeyCounts {
 
     friend bool operator==(const Count&, const Count&) = default;
   };
-  // The value of a client's key.
+  // What the counts need to know about the value of a client's key.
   struct Entry {
     absl::string_view key;
     const std::string& writer;  // The node id of the version's origin.
@@ -54,37 +55,42 @@ class KeyCounts {
   };
   using OnPassed = std::function<void(const std::string& key, bool is_extended)>;
 
-  // Returns the stored counts. A store without them gets the result of Recount. Errors are the store's.
+  // Returns the stored counts, or the result of Recount if the store has no valid counts. Returns the store's
+  // errors.
   static absl::StatusOr<KeyCounts> Read(const StoreReader& store);
-  // Reads the versions of all keys, and skips damaged ones.
+  // Computes the counts by reading the versions of all keys. Skips corrupt versions.
   static absl::StatusOr<KeyCounts> Recount(const StoreReader& store);
 
   const Count& Of(int database) const { return counts_[database]; }
-  // Of all databases; see LiveBytesOf. Damage can make the sum wrap around.
+  // The size of the live data of all databases; see LiveBytesOf. Corruption can make the sum wrap around.
   uint64_t live_bytes() const { return live_bytes_; }
   // The number of expired values that the store has ever replaced.
   uint64_t expired() const { return expired_; }
 
-  // sign: 1 for a new value or header, -1 for one that is gone.
+  // Counts a new value or header if `sign` is 1, and uncounts a removed one if `sign` is -1.
   void Add(const Entry& entry, int sign);
-  // The same for a header whose collection has become empty, and therefore does not count.
+  // Call it with 1 when a collection becomes empty, so that its header is no longer counted as a key, and
+  // with -1 when the collection gets an element again or its header is removed.
   void AddEmptied(const Entry& entry, int sign);
-  // The same for the size of a header's elements.
+  // Adds or subtracts the size of a collection's elements.
   void AddElements(const Entry& header, uint64_t bytes, int sign);
   void AddExpired() { ++expired_; }
 
-  // Makes the counts true for this time. Returns false if it has stopped after visits_max entries. Then, or
-  // after an error of the store, the counts include some expired values. REQUIRES: they describe this store.
-  // on_passed: for the replicator, which must then move the entries of extended values. Without it, the
-  // counts are only for reading afterwards, and live_bytes is not exact.
+  // Moves the positions to this time, so that the counts exclude exactly the values that have expired by
+  // then. Returns false if it stopped after visits_max entries. In that case, or after an error of the store,
+  // the counts still include some expired values. REQUIRES: the counts belong to this store.
+  //
+  // The replicator supplies `on_passed`, which must move the index entries of extended values. Without
+  // `on_passed`, the counts may afterwards only be read, and live_bytes is approximate.
   absl::StatusOr<bool> MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
                               const OnPassed& on_passed = {});
-  // Whether the value's entry in the index is before the position.
+  // Whether the value's entry in the expiry index is before its writer's position.
   bool HasPassed(const Entry& entry) const;
-  // Whether such a value counts: its key belongs to a database, and the position has not passed it.
+  // Whether the counts include such a value: its key belongs to a database, and its writer's position has not
+  // passed the value's entry.
   bool Includes(const Entry& entry) const;
 
-  // Adds the record to the batch if the counts have changed.
+  // Writes the counts and the positions to the batch, if they have changed.
   void WriteTo(WriteBatch* batch);
 
  private:
@@ -99,7 +105,8 @@ class KeyCounts {
   std::array<Count, kDatabases> counts_;
   uint64_t live_bytes_ = 0;
   std::map<std::string, Position> positions_;  // By writer.
-  // While there are none of these, MoveTo reads only collections, and only for live_bytes.
+  // The numbers of empty collections with an expiry, and of extended values. While both are 0, MoveTo need
+  // not read any values, except collections for live_bytes.
   int64_t expiring_emptied_ = 0;
   int64_t extended_ = 0;
   uint64_t expired_ = 0;

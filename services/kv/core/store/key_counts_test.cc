@@ -45,7 +45,7 @@ TEST_F(KeyCountsTest, ContinuesWithinOneMillisecond) {
   EXPECT_EQ(StoredKeysAt(100), 0);
 }
 
-// The entries of the ledger expire, too.
+// Entries of the conflict ledger expire, too, so the expiry index also contains system keys.
 TEST_F(KeyCountsTest, ContinuesBehindSystemRecords) {
   WriteBatch batch;
   for (const char name : {'a', 'b', 'c'})

@@ -18,7 +18,7 @@ void KeySequence::Put(absl::string_view key, std::string* out) {
 
 absl::string_view KeySequence::Get(Decoder* decoder) {
   const uint64_t head = decoder->Varint();
-  if (head / 2 >= previous_.size()) decoder->Take(UINT64_MAX);  // Fails.
+  if (head / 2 >= previous_.size()) decoder->Take(UINT64_MAX);  // Puts the decoder into its error state.
   const absl::string_view rest = decoder->StringView();
   if (!decoder->ok()) return {};
   previous_.erase(1 + head / 2).append(rest.data(), rest.size());

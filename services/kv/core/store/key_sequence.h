@@ -1,5 +1,5 @@
 // Encodes a sequence of stored keys, each as its difference from the previous one (front coding). The keys of
-// a commit are mostly those of a few collections, so little is left of each.
+// a commit mostly belong to a few collections, so they share long prefixes.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_KEY_SEQUENCE_H_
@@ -17,11 +17,12 @@ namespace lamppost::kv {
 class KeySequence {
  public:
   void Put(absl::string_view key, std::string* out);
-  // The result is valid until the next call. Damaged bytes make the decoder fail.
+  // The result is valid until the next call. Corrupt bytes make the decoder fail.
   absl::string_view Get(Decoder* decoder);
 
  private:
-  // The previous key, always with this prefix. So a header and its elements share their beginning.
+  // The previous key. It always starts with kElementKeyPrefix, even if the key did not, so that a header and
+  // its elements share a prefix.
   std::string previous_{kElementKeyPrefix};
 };
 

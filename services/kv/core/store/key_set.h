@@ -1,4 +1,5 @@
-// The keys that a command has read or written, so that its reply can wait for their unconfirmed writes.
+// The keys that a command has read or written. On a pair, the command's reply waits until the replica has
+// confirmed all earlier writes of these keys.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_KEY_SET_H_
@@ -15,7 +16,8 @@
 
 namespace lamppost::kv {
 
-// Valid within one process. A collision only makes a reply wait for the write of another key.
+// The hash is valid only within one process. A collision merely makes a reply wait for the write of another
+// key.
 using KeyHash = size_t;
 
 inline KeyHash HashOfKey(absl::string_view key) {
@@ -24,7 +26,7 @@ inline KeyHash HashOfKey(absl::string_view key) {
 
 class KeySet {
  public:
-  // With more keys, the set counts as having all.
+  // Beyond this many keys, the set behaves as if it contained all keys.
   static constexpr size_t kKeysMax = 16'384;
 
   void Add(absl::string_view key) {
@@ -33,13 +35,13 @@ class KeySet {
     const KeyHash hash = HashOfKey(key);
     if (hashes_.empty() || hashes_.back() != hash) hashes_.push_back(hash);
   }
-  // For a command that lists or counts keys.
+  // Makes the set contain all keys, as for a command that lists or counts keys.
   void AddAll() {
     has_all_ = true;
     hashes_.clear();
   }
 
-  // For a command that runs again and again.
+  // Removes duplicates, so that the set does not keep growing when a command runs repeatedly.
   void RemoveRepetitions() {
     std::sort(hashes_.begin(), hashes_.end());
     hashes_.erase(std::unique(hashes_.begin(), hashes_.end()), hashes_.end());

@@ -7,7 +7,8 @@
 
 namespace lamppost::kv {
 
-// A version vector also rises without writes. The peer need not have those counters, so only writes are owed.
+// A version vector can advance beyond the latest write, and a peer that has all writes need not have advanced
+// as far. So each entry is capped at the latest write.
 OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, const DataState& data,
                           bool is_pair) {
   OwedWrites owed;
@@ -22,8 +23,9 @@ OwedWrites OwedWrites::Of(const std::string& node_id, const LocalState& node, co
   return owed;
 }
 
-// A record does not show whether its write was undoable, so the write counts as owed. If the state lacks its
-// origin, it gets an origin that no peer covers.
+// A record does not show whether its write could still be rolled back, so the write is treated as owed. If
+// the record's origin is not in the state's dictionary, the write gets a placeholder origin that no peer
+// covers.
 void OwedWrites::AddLaterRecord(const DataState& state, absl::string_view key, absl::string_view record) {
   const absl::StatusOr<RecordView> view = ParseRecord(record);
   if (!view.ok() || IsSystemKey(key)) return;
@@ -32,8 +34,9 @@ void OwedWrites::AddLaterRecord(const DataState& state, absl::string_view key, a
   if (view->counter > state.version_vector.At(origin)) writes.Raise(origin, view->counter);
 }
 
-// An acknowledged write stays in the stored undo log for a moment. The peer had it then, but may have been
-// restored from a backup since, which begins a new incarnation.
+// A write can be acknowledged and still be in the stored undo log for a moment. The peer had the write then,
+// but may since have been restored from a backup, which begins a new incarnation. So if this store has no
+// entry for the peer's current incarnation, the peer must also have the writes in the undo log.
 bool OwedWrites::AreHeldBy(const Origin& peer, const VersionVector& version_vector) const {
   const bool is_known = writes.NewestIncarnation(peer.node_id) == peer.incarnation;
   return writes.IsCoveredBy(version_vector) && (is_known || unconfirmed.IsCoveredBy(version_vector));

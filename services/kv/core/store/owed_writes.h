@@ -1,14 +1,16 @@
-// Says which writes a peer must have before a node may set its damaged store aside: all acknowledged writes
-// of a pair. The state of the store is enough to tell, even if the writes themselves are unreadable.
+// Determines which writes a peer must have before a node may quarantine its corrupt store. These writes are
+// called *owed*. On a pair, they include all acknowledged writes. The set of owed writes can be derived from
+// the store's state record, even if the writes themselves are unreadable.
 //
-// | a write of                          | is owed                                            |
-// | a pair's store, not in the undo log | always                                             |
-// | a pair's store, in the undo log     | only if the peer may have confirmed it and lost it |
-// | a cluster's store                   | never; `lamppost rescue` finds it                  |
-// | another store                       | in a pair                                          |
+// | the write was made on                           | is owed                                         |
+// | this store of a pair, and has left the undo log | always                                          |
+// | this store of a pair, and is in the undo log    | only if the peer may have confirmed and lost it |
+// | this store of a cluster                         | never; `lamppost rescue` recovers it            |
+// | another store                                   | only in a pair                                  |
 //
-// The in-sync set cannot tell. Suppose that A has served alone, and returns while B is the primary. A then
-// gets in sync, although B may never receive its writes.
+// Membership in the in-sync set does not prove that the peer has a node's owed writes. Suppose that A has run
+// without a replica, and returns while B is the primary. A then joins the in-sync set, although B may never
+// receive A's writes.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_OWED_WRITES_H_
@@ -23,21 +25,24 @@
 namespace lamppost::kv {
 
 struct OwedWrites {
-  // The writes of an open store, or of the latest readable state of a closed one.
+  // Returns the owed writes for the state of an open store, or for the latest readable state of a closed
+  // store.
   static OwedWrites Of(const std::string& node_id, const LocalState& node, const DataState& data,
                        bool is_pair);
 
-  // Adds a record of Space::kData if it is later than `state`, the latest readable one.
+  // Adds the write in a record of Space::kData if that write is newer than `state`, the latest readable
+  // state.
   void AddLaterRecord(const DataState& state, absl::string_view key, absl::string_view record);
 
-  // Whether this incarnation of a peer, with this version vector, has the writes.
+  // Whether this incarnation of a peer, with this version vector, has all owed writes.
   bool AreHeldBy(const Origin& peer, const VersionVector& version_vector) const;
 
   ClusterId cluster_id;       // None if it is unreadable.
-  VersionVector writes;       // Also names the known incarnations of the peers.
-  VersionVector unconfirmed;  // Covers the undo log.
-  // The damage may hide the latest commits, and so further owed writes. No command can bring those back. But
-  // they must not be the reason that the peer begins to serve, so it has to be the primary already.
+  VersionVector writes;       // The owed writes. Also has an entry for each known incarnation of the peers.
+  VersionVector unconfirmed;  // Covers the writes in the undo log.
+  // The corruption may hide the latest commits, and with them further owed writes. No command can recover
+  // those writes. But the quarantine must not cause a failover to a peer that may be missing them, so the
+  // peer has to be the primary already.
   bool may_be_incomplete = false;
 };
 

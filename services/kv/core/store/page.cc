@@ -7,7 +7,7 @@ namespace {
 
 // The level is followed by *words*: first the number of cells, and then the end of each cell.
 constexpr size_t kWordBytes = 2;
-// Each inner page has two children, and counts have 64 bits.
+// No valid tree is higher: each inner page has at least two children, and counts have 64 bits.
 constexpr size_t kLevelMax = 64;
 
 size_t OffsetOfWord(size_t index) {
@@ -25,7 +25,7 @@ void SetWord(size_t index, size_t number, std::string* page) {
   word[1] = static_cast<char>(number);
 }
 
-// Counts from the first cell.
+// Returns the offset of a cell, relative to the first cell.
 size_t StartOfCell(absl::string_view page, size_t index) {
   return index == 0 ? 0 : WordAt(page, index);
 }
@@ -35,7 +35,7 @@ inline absl::string_view BytesOfCells(absl::string_view page, size_t first, size
   return {page.data() + OffsetOfWord(CellsIn(page) + 1) + start, StartOfCell(page, end) - start};
 }
 
-// Most numbers of a cell have one byte, and a search reads many of them. Returns 0 for damaged bytes.
+// Reads a varint, with a fast path for the common case of one byte. Returns 0 for corrupt bytes.
 inline uint64_t TakeCellNumber(absl::string_view* bytes) {
   if (bytes->empty()) return 0;
   if (const auto first = static_cast<uint8_t>(bytes->front()); first < 0x80) {

@@ -13,15 +13,15 @@
 namespace lamppost::kv {
 namespace {
 
-// Begins the record of a large entry. No page has this level.
+// The first byte of the record of a large entry. A page begins with its level, which is never this high.
 constexpr uint8_t kLargeEntryMark = 0xff;
 
-// Fractions of a page.
-constexpr size_t kLargeEntryDivisor = 3;  // A larger entry gets a record.
-constexpr size_t kKeptKeyDivisor = 16;    // The cell keeps this much of its key.
+// Thresholds, as divisors of the page size.
+constexpr size_t kLargeEntryDivisor = 3;  // A larger entry gets a record of its own.
+constexpr size_t kKeptKeyDivisor = 16;    // The cell of a large entry keeps this much of the key.
 constexpr size_t kSparsePageDivisor = 4;  // A smaller page merges with its neighbour.
 
-// A page of long entries grows until it has this many, so that the tree stays flat.
+// A page does not split until it has this many cells, even if they are long, so that the tree stays shallow.
 size_t UsualCellsMin(size_t page_bytes) {
   return std::min<size_t>(page_bytes / 64, 12);
 }
@@ -115,7 +115,7 @@ absl::string_view PageTree::Read(uint64_t number, std::string* buffer) const {
   return *buffer = **std::move(stored);
 }
 
-// Returns an empty leaf after an error. The page may point into the buffer, too.
+// Reads a child of `page`, which may itself point into `buffer`. Returns an empty leaf after an error.
 absl::string_view PageTree::ReadChild(absl::string_view page, size_t index, std::string* buffer) const {
   const uint64_t number = CellAt(page, index).child;
   const size_t level = LevelOf(page) - 1;
@@ -188,7 +188,8 @@ absl::StatusOr<uint64_t> PageTree::CountFrom(absl::string_view key) const {
   return count;
 }
 
-// Returns whether the walk goes on. is_first: the walk begins within this page, so its count says nothing.
+// Returns whether the walk should continue. `is_first` means that the range starts within this page, so its
+// first child is only partly in the range, and cannot be skipped by its count.
 bool PageTree::WalkPage(absl::string_view page, bool is_first, Walker* walker) const {
   auto& [range, is_forward, skips, visit] = *walker;
   const bool is_leaf = LevelOf(page) == 0;
@@ -270,7 +271,8 @@ bool PageTree::ChangeLeaf(std::string* page, size_t index, Edit* edit) {
   return true;
 }
 
-// Returns whether the page has changed. The caller then looks after its size.
+// Applies the edit below this page. Returns whether the page itself has changed. If so, the caller splits or
+// merges it as needed.
 bool PageTree::ChangePage(std::string* page, Edit* edit) {
   size_t index = Seek(*page, edit->key);
   if (LevelOf(*page) == 0) return ChangeLeaf(page, index, edit);
@@ -289,14 +291,14 @@ bool PageTree::ChangePage(std::string* page, Edit* edit) {
   return counts || merges || splits;
 }
 
-// Appends the next child to this one, and returns the result, or null after an error. The separator of inner
-// pages moves down between their children.
+// Appends the child at index + 1 to the child at `index`, and returns the result, or null after an error. If
+// the children are inner pages, their separator key moves down into the merged page.
 PageTree::Record* PageTree::MergeChildren(std::string* page, size_t index) {
   Record* const left = EditChild(*page, index);
   const Record* const right = EditChild(*page, index + 1);
   const PageCell separator = CellAt(*page, index + 1);
   std::string buffer;
-  EntryOf(separator, &buffer);  // Damage must not make it free a page.
+  EntryOf(separator, &buffer);  // Validates the record, so that corruption cannot make Free release a page.
   if (left == right) status_.Update(DamagedRecord("index"));
   if (!status_.ok()) return nullptr;
   const size_t seam = CellsIn(left->bytes);
@@ -313,7 +315,8 @@ PageTree::Record* PageTree::MergeChildren(std::string* page, size_t index) {
   return left;
 }
 
-// The separator of inner pages moves up. Leaves get the shortest key that tells them apart.
+// Splits a child in two. For an inner page, the middle separator moves up to the parent. For a leaf, the
+// parent gets the shortest key that separates the two halves.
 void PageTree::SplitChild(std::string* page, size_t index, std::string* child) {
   const std::string whole = std::exchange(*child, NewPage(LevelOf(*child)));
   const size_t middle = std::clamp(MiddleOf(whole), CellsMinOf(whole), CellsIn(whole) - CellsMinOf(whole));
@@ -362,7 +365,7 @@ absl::StatusOr<std::optional<std::string>> PageTree::Remove(absl::string_view ke
   return Change({key});
 }
 
-// Sorts the records, so that a simulation repeats exactly.
+// Writes the records in sorted order, so that simulations are deterministic.
 void PageTree::WriteTo(WriteBatch* batch) {
   LAMPPOST_CHECK(base_ == nullptr, "a fork is never stored");
   std::vector<std::pair<uint64_t, std::string*>> changed;

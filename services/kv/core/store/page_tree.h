@@ -1,12 +1,13 @@
 // An ordered map of strings in Space::kIndex, as a B+ tree whose pages are records of the store.
 //
-// The tree reads each page by its number and rewrites it in place. It never scans the store, so the store's
-// markers of deleted records do not slow it down. An inner page has the number of *counted* entries below
-// each child, so a rank costs one descent (S. Tatham, "Counted B-Trees"). Adding or removing a counted entry
-// rewrites a page at each level. Any other change usually rewrites only its leaf.
+// The tree reads each page by its number and rewrites it under the same number. It never scans the store, so
+// RocksDB's deletion markers do not slow it down. Entries can be marked as *counted*. An inner page holds the
+// number of counted entries below each child, so finding a rank takes one descent (S. Tatham, "Counted
+// B-Trees"). Adding or removing a counted entry rewrites a page at each level. Any other change usually
+// rewrites only its leaf.
 //
-// A large entry has a record of its own, so no page grows with the size of a key or value. The owner stores
-// the root. docs/internals/on-disk-format.md specifies the bytes.
+// A large entry has a record of its own, so no page grows with the size of a key or value. The root page is
+// part of State, which the tree's user stores. docs/internals/on-disk-format.md specifies the bytes.
 //
 // Pure; not thread-safe, even for reads.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_PAGE_TREE_H_
@@ -31,12 +32,12 @@ enum class Direction { kForward, kBackward };
 
 struct PageCell;
 
-// Errors of all functions are those of the store, and DATA_LOSS. After a failed change, discard the tree.
+// All functions can fail with the store's errors, or with DATA_LOSS. After a failed change, discard the tree.
 class PageTree {
  public:
   struct State {
     std::string root;          // Empty: the tree has no entry.
-    uint64_t last_number = 0;  // Of the latest record.
+    uint64_t last_number = 0;  // The highest record number that has been assigned.
 
     bool IsValid() const;
   };
@@ -44,14 +45,17 @@ class PageTree {
   struct Options {
     const StoreReader* store = nullptr;  // May be null if the tree begins empty.
     size_t page_bytes = 0;  // A larger page splits, unless it has few cells. Stored pages may have any size.
-    size_t* spare_bytes = nullptr;  // Reads keep their pages in memory at its expense. Null: never.
+    // A budget for caching the pages that reads load; each cached page is subtracted from it. Null: no
+    // caching.
+    size_t* spare_bytes = nullptr;
   };
   enum class Weight { kUncounted, kCounted };
 
-  // prefix: begins the keys of all records. REQUIRES: the state is valid, and page_bytes is 64 to 4,096.
+  // `prefix` is prepended to the store keys of all records. REQUIRES: the state is valid, and page_bytes is
+  // 64 to 4,096.
   PageTree(const Options& options, std::string prefix, State state);
-  // Returns a tree with the same entries, which copies only the pages that it changes. This tree must outlive
-  // it, and must not change in the meantime.
+  // Returns a copy-on-write view of this tree. This tree must outlive the fork, and must not change in the
+  // meantime.
   PageTree Fork() const;
 
   const State& state() const { return state_; }
@@ -59,8 +63,9 @@ class PageTree {
   absl::StatusOr<std::optional<std::string>> Find(absl::string_view key) const;
   // Returns the number of counted entries with this key or a greater one.
   absl::StatusOr<uint64_t> CountFrom(absl::string_view key) const;
-  // Visits the entries in the range, except for the first `skips`, until `visit` returns false. It may read
-  // the tree, but not change it. REQUIRES: the range has an end. With skips, all of its entries are counted.
+  // Visits the entries in the range, except for the first `skips`, until `visit` returns false. `visit` may
+  // read the tree, but not change it. REQUIRES: the range has an end. If skips > 0, all entries in the range
+  // are counted.
   using Visit = absl::FunctionRef<bool(absl::string_view key, absl::string_view value)>;
   absl::Status Walk(const KeyRange& range, Direction direction, uint64_t skips, Visit visit) const;
 
@@ -69,8 +74,8 @@ class PageTree {
                                                  Weight weight);
   absl::StatusOr<std::optional<std::string>> Remove(absl::string_view key);
 
-  // Moves the changed records into the batch. Commit it with state() before the next use. REQUIRES: the tree
-  // is no fork.
+  // Moves the changed records into the batch. Commit the batch together with state() before using the tree
+  // again. REQUIRES: the tree is not a fork.
   void WriteTo(WriteBatch* batch);
 
  private:
@@ -105,9 +110,9 @@ class PageTree {
   std::string prefix_;
   State state_;
   uint64_t last_stored_number_;
-  const PageTree* base_ = nullptr;  // Of a fork.
+  const PageTree* base_ = nullptr;  // For a fork: the tree that it was forked from.
   mutable absl::node_hash_map<uint64_t, Record> records_;
-  mutable absl::Status status_;  // Of the present call.
+  mutable absl::Status status_;  // The first error of the current call.
 };
 
 }  // namespace lamppost::kv

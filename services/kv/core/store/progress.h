@@ -1,4 +1,5 @@
-// Lets long work on the driver's thread report its progress, so that the heartbeats go on.
+// Lets long-running work on the driver's thread report its progress, so that the node keeps sending
+// heartbeats.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_PROGRESS_H_
 #define LAMPPOST_SERVICES_KV_CORE_STORE_PROGRESS_H_
 
@@ -8,13 +9,14 @@
 
 namespace lamppost::kv {
 
-// Takes the steps for Table::NoteProgress. A step is about the work of comparing two keys.
+// Receives the amount of work done, in the steps of Table::NoteProgress. A step is about one key comparison.
 using OnProgress = absl::FunctionRef<void(size_t steps)>;
 
-// For work on other threads.
+// An OnProgress for work on other threads, which does not delay heartbeats.
 inline void IgnoreProgress(size_t /*steps*/) {}
 
-// Returns the steps of reading, checking or writing a record of this size. A read may need the disk.
+// Returns the steps to report for reading, checking or writing a record of this size, including a possible
+// disk read.
 constexpr size_t StepsForARecord(size_t bytes) {
   return 64 + bytes / 256;
 }

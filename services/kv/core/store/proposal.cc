@@ -34,7 +34,7 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
   status.Update(CheckRequestId(proposal.request_id));
   if (!status.ok() || !proposal.is_retry || !proposal.request_id.empty() || proposal.MayRunTwice())
     return status;
-  // The code is UNKNOWN, because no client retries after that code.
+  // Uses the code UNKNOWN because clients do not retry automatically after it.
   return MakeError(absl::StatusCode::kUnknown, reasons::kRequestIdMissing,
                    "cannot run this retry: an earlier attempt may have taken effect, and the write has no "
                    "request id; set request_id in each increment, load and write with a condition");
@@ -65,14 +65,14 @@ absl::Status CheckReady(Readiness readiness) {
     case Readiness::kReady:
       break;
     case Readiness::kStarting:
-      return unready(reasons::kStarting, "it has no data and is asking its peers; retry, or use another node",
-                     250);
+      return unready(reasons::kStarting,
+                     "it has no data and is contacting its peers; retry, or use another node", 250);
     case Readiness::kFilling:
-      return unready(reasons::kFilling, "it is copying its data from a peer; retry, or use another node",
-                     250);
+      return unready(reasons::kFilling,
+                     "its initial sync from a peer is in progress; retry, or use another node", 250);
     case Readiness::kNotAMember:
       return unready(reasons::kNotAMember,
-                     "it is no member of its peers' cluster; use another node, or 'member add'", 1000);
+                     "it is not a member of its peers' cluster; use another node, or 'member add'", 1000);
   }
   return absl::OkStatus();
 }

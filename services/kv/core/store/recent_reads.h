@@ -1,7 +1,7 @@
-// Remembers when clients have last used each key, so that an eviction can spare it.
+// Remembers when clients last used each key, so that eviction can keep recently used keys.
 //
-// The table has a fixed size, and is not stored. Each key has one slot, which other keys share. So a key that
-// is rarely read may be forgotten, while a popular one soon takes its slot back.
+// This is a lossy hash table of fixed size, kept only in memory. Keys that hash to the same slot overwrite
+// each other. So a key that is rarely read may be forgotten, while a popular key soon takes its slot back.
 //
 // Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_RECENT_READS_H_
@@ -33,9 +33,9 @@ class RecentReads {
   }
 
  private:
-  static constexpr int kTagBits = 16;  // The other 48 hold any valid time.
+  static constexpr int kTagBits = 16;  // The other 48 bits hold the time.
 
-  // Tells apart the keys of one slot.
+  // Distinguishes the keys that share a slot.
   uint64_t TagOf(KeyHash key) const { return key / slots_.size() % (1 << kTagBits); }
 
   std::vector<std::atomic<uint64_t>> slots_;

@@ -12,7 +12,7 @@
 namespace lamppost::kv {
 namespace {
 
-// Flags of a state.
+// Flags in the encoded State.
 constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kHasKeyTombstones = 0x02;
 constexpr uint8_t kJoined = 0x04;
@@ -21,7 +21,7 @@ constexpr uint8_t kHasHiddenHash = 0x10;
 constexpr uint8_t kHasClusterId = 0x20;
 constexpr uint8_t kClusterIdIsFinal = 0x40;
 constexpr uint8_t kHasKeyGcWatermark = 0x80;  // Otherwise it equals the GC watermark.
-// Its later flags. The byte is absent if it has none of them.
+// A second byte of flags, which is omitted if none of them is set.
 constexpr uint8_t kIsPair = 0x01;
 constexpr uint8_t kHasClientWrites = 0x02;
 
@@ -79,7 +79,7 @@ RequestTag GetRequestTag(Decoder* decoder) {
 
 absl::Status DamagedRecord(absl::string_view kind) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                   absl::StrCat("a stored ", kind, " record cannot be read: the data is damaged"));
+                   absl::StrCat("a stored ", kind, " record cannot be read: the data is corrupt"));
 }
 
 std::string EncodeDictionary(const Dictionary& dictionary) {

@@ -34,7 +34,7 @@ constexpr absl::string_view kMembersKey = "members";
 constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
 constexpr absl::string_view kEpochKey = "epoch";           // See failover.h.
 constexpr absl::string_view kUndoKeyPrefix = "undo/";      // See undo_log.h.
-constexpr absl::string_view kUndoingKey = "undoing";       // The progress of an undo.
+constexpr absl::string_view kUndoingKey = "undoing";       // The progress of a rollback.
 constexpr absl::string_view kDuplicateKey = "duplicate";  // Present while another process uses the node's id.
 
 struct KeyRange {
@@ -49,13 +49,14 @@ struct Identity {
   std::string cluster;
 };
 
-// Tells the stores of one cluster from those of all others, whatever their names. Each new store draws a
-// provisional id; LocalNode::AdoptClusterId and Membership::AllShare turn the ids of the members into one.
+// Distinguishes the stores of one cluster from those of all other clusters, even if the clusters have the
+// same name. Each new store generates a random provisional id. The members then agree on one id, which
+// becomes final; see LocalNode::AdoptClusterId and Membership::AllShare.
 struct ClusterId {
   uint64_t value = 0;     // 0: none.
-  bool is_final = false;  // Implies a value, which never changes again.
+  bool is_final = false;  // A final id is not 0, and never changes again.
 
-  // For messages that carry only final ids. 0: none.
+  // Convert from and to the form in messages that carry only final ids, where 0 means none.
   static ClusterId FromFinal(uint64_t value) { return {value, value != 0}; }
   uint64_t final_value() const { return is_final ? value : 0; }
   // Whether the two ids prove that their stores belong to different clusters.
@@ -68,19 +69,21 @@ struct ClusterId {
   friend bool operator==(const ClusterId&, const ClusterId&) = default;
 };
 
-// What the witness's record of a pair names instead of a node, once a restored backup has replaced that pair.
+// After a restored backup has replaced a pair, the witness's record of the old pair has this text in place of
+// a node id.
 inline constexpr char kRestoredPair[] = "a-restored-pair";
 
-// A cluster has any number of nodes, and no leader. A pair has one or two nodes, and a primary.
+// The mode of a node. A cluster has any number of nodes, and no leader. A pair has one or two nodes, and a
+// primary.
 enum class Shape : uint8_t { kCluster, kPair };
 
 // The part of the state that concerns the node itself. Only LocalNode changes it.
 struct LocalState {
   uint64_t clock_limit = 0;  // No greater counter has been issued.
   uint64_t incarnation = 0;  // 0: none yet.
-  uint64_t birth = 0;        // The incarnation in which this data directory was created; 0: it is empty.
-  bool removed = false;      // This node was removed as a member, and writes nothing any more.
-  bool joined = false;       // A peer has accepted this node as a member.
+  uint64_t birth = 0;    // The incarnation in which this data directory was created, or 0 while it is empty.
+  bool removed = false;  // This node was removed as a member, and writes nothing any more.
+  bool joined = false;   // A peer has accepted this node as a member.
   ClusterId cluster_id;
   Shape shape = Shape::kCluster;
 };
@@ -96,7 +99,8 @@ struct Dictionary {
   };
 
   std::vector<Origin> origins;  // Distinct.
-  // The final counters of finished incarnations. A later entry of an origin replaces an earlier one.
+  // The *floor*: the final counters of finished incarnations, which nearly every causal context contains. A
+  // later entry of an origin replaces an earlier one.
   std::vector<FloorEntry> floor;
 };
 
@@ -106,45 +110,50 @@ constexpr uint64_t LiveBytesOf(size_t key_bytes, size_t value_bytes) {
   return key_bytes + value_bytes + 64;
 }
 
-// The part that describes the stored versions. Only DataSet and its Table change it.
+// The part of the state that describes the stored versions. Only DataSet and its Table change it.
 struct DataState {
   VersionVector version_vector;
   uint64_t keys = 0;            // Keys with a value, without system keys and elements.
-  uint64_t tombstones = 0;      // Also those of elements.
-  uint64_t key_tombstones = 0;  // Without those of elements.
+  uint64_t tombstones = 0;      // Includes the tombstones of elements.
+  uint64_t key_tombstones = 0;  // Excludes the tombstones of elements.
   uint64_t max_write = 0;       // The greatest counter of all known writes.
-  // The hash that nodes compare, and that of the stored elements that it leaves out; see collections.h.
+  // `hash` is the content hash that nodes compare. `hidden_hash` covers the stored elements that are not
+  // visible, which `hash` excludes; see collections.h.
   ContentHash hash;
   ContentHash hidden_hash;
-  uint64_t recounts = 0;  // Collections with a recount. Until it ends, `hash` lacks some of their elements.
+  uint64_t recounts = 0;  // Collections with a recount in progress. `hash` lacks some of their elements.
   uint64_t sweeps = 0;    // Keys whose collections need the sweep.
-  uint64_t tombstone_lists = 0;    // The number of the latest list of tombstones.
-  uint64_t listed_tombstones = 0;  // The keys in all of them, including outdated ones; see TombstoneList.
-  // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
-  // vector is below it may still hold deleted keys and gets a full Sync. It falls only when
-  // the node abandons a full Sync, and never below the version vector.
+  uint64_t tombstone_lists = 0;    // The sequence number of the latest TombstoneList.
+  uint64_t listed_tombstones = 0;  // The keys in all TombstoneLists, including outdated keys.
+  // The GC watermark: for each origin, the greatest counter of a garbage-collected tombstone. A peer whose
+  // version vector is below the watermark may still hold deleted keys, and gets a full Sync. The watermark
+  // decreases only when the node abandons a full Sync, and then not below the version vector.
   VersionVector gc_watermark;
-  // The same without the tombstones of elements, which go much sooner, and which no watch reports.
+  // The GC watermark without the tombstones of elements, which are collected much sooner, and which no watch
+  // reports.
   VersionVector key_gc_watermark;
-  // The latest write of each origin that has arrived here. Entries that the version vector covers may be
-  // missing. The others belong to partially synced versions.
+  // The latest write of each origin that has arrived on this node. An entry above the version vector means
+  // that the store has versions from an unfinished Sync. Other entries may be omitted.
   VersionVector received;
-  VersionVector log_start;  // The log names all stored versions that this vector does not cover.
-  // The latest undoable write (Proposal::is_undoable) of each incarnation that has run on this store. Those
-  // up to the counter are final: they are not in the undo log, so their clients may have a reply.
+  VersionVector log_start;  // The write log lists all stored versions that this vector does not cover.
+  // The latest undoable write (Proposal::is_undoable) of each incarnation that has run on this store. The
+  // writes up to final_undoable_counter can no longer be rolled back: they have left the undo log, so their
+  // clients may have received a reply.
   VersionVector undoable_writes;
   uint64_t final_undoable_counter = 0;
-  // The latest write of a client at each origin, even if nothing is left of it. Evictions and rescues count,
-  // too, but not the clean-up of the nodes. A rescue merges only if its store covers these writes.
+  // The latest client write of each origin, even if it has since been overwritten or collected. Evictions and
+  // rescues count as client writes, but the nodes' own clean-up writes do not. `lamppost rescue` merges a
+  // store only if that store covers this vector.
   VersionVector client_writes;
   Dictionary dictionary;
-  bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
+  // Initial sync: the node's data is incomplete, because the node is new, has lost its disk or is receiving a full Sync.
+  bool filling = false;
 
   // The hash of all stored versions.
   ContentHash StoredHash() const;
 };
 
-// Returns the watermark of a DataState or a full Sync that covers any collected tombstone of this key.
+// Returns the GC watermark that applies to this key. `watermarks` is a DataState or a full Sync.
 const VersionVector& GcWatermarkFor(absl::string_view key, const auto& watermarks) {
   return IsElementKey(key) ? watermarks.gc_watermark : watermarks.key_gc_watermark;
 }
@@ -152,14 +161,13 @@ const VersionVector& GcWatermarkFor(absl::string_view key, const auto& watermark
 // The replicator's state, stored in the same batch as the changes that it describes.
 struct State : LocalState, DataState {};
 
-// A member, as known from its answers.
+// A member's address, and the node id that it has reported.
 struct Member {
   std::string address;
   std::string node_id;
 };
 
-// A node's membership. Stored under a system key as an ordinary version, which replicates and merges like any
-// other.
+// A node's membership. Stored under a system key as an ordinary version, which is replicated like any other.
 enum class MemberState : uint8_t { kMember = 0, kRemoved = 1 };
 struct MemberRecord {
   MemberState state = MemberState::kMember;
@@ -170,19 +178,21 @@ struct MemberRecord {
   friend bool operator==(const MemberRecord&, const MemberRecord&) = default;
 };
 
-// The result of a write with a request id.
+// The stored result of a write with a request id, from which retries are answered.
 struct RequestRecord {
-  // All except the first are outcomes without an effect. The numbers are stored.
+  // All values except kWritten mean that the write had no effect. The numbers are stored on disk.
   enum class Outcome : uint8_t { kWritten, kUnchanged, kConditionFailed, kWrongType, kNotInteger, kOverflow };
   static constexpr Outcome kLastOutcome = Outcome::kOverflow;
 
   RequestTag tag;
-  Timestamp version;                // Of the event. Without an effect, that event has only this record.
-  std::optional<int64_t> sum = {};  // These three as in WriteResult.
+  // The timestamp of the event. If the write had no effect, the event stores only this record.
+  Timestamp version;
+  std::optional<int64_t> sum = {};  // This field and the next two are as in WriteResult.
   size_t added = 0;
   size_t removed = 0;
   Outcome outcome = Outcome::kWritten;
-  uint64_t key_fingerprint = 0;  // Of the key that an error names; 0: none. A key can be 16 KiB long.
+  // A hash of the key that an error refers to, or 0. The key itself can be 16 KiB long.
+  uint64_t key_fingerprint = 0;
 
   bool HasEffect() const { return outcome == Outcome::kWritten; }
 };
@@ -190,7 +200,7 @@ struct RequestRecord {
 // Returns DATA_LOSS (DATA_CORRUPT) for an invalid record of this kind, such as "state" or "member".
 absl::Status DamagedRecord(absl::string_view kind);
 
-// Parts of records.
+// Encode and decode parts of records.
 void PutVersionVector(const VersionVector& version_vector, std::string* out);
 VersionVector GetVersionVector(Decoder* decoder);
 void PutRequestTag(const RequestTag& tag, std::string* out);
@@ -203,10 +213,10 @@ std::string EncodeIdentity(const Identity& identity);
 absl::StatusOr<Identity> DecodeIdentity(absl::string_view bytes);
 
 std::string EncodeState(const State& state);
-// The same for two parts that are stored separately.
+// As EncodeState, for callers that hold the two parts in separate objects.
 std::string EncodeStateOf(const LocalState& node, const DataState& data);
 absl::StatusOr<State> DecodeState(absl::string_view bytes);
-// Also returns the store's errors.
+// Reads and decodes the state record. Also returns the store's errors.
 absl::StatusOr<State> ReadState(const StoreReader& store);
 
 std::string EncodeMembers(const std::vector<Member>& members);
@@ -221,21 +231,21 @@ std::string MemberKey(absl::string_view node_id);
 std::string EncodeRequest(const RequestRecord& request);
 absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes);
 
-// An entry of Space::kTombstones, which is ordered by counter. It names keys that have got a tombstone in one
-// commit. A new version of a key leaves the list alone, so the key is *outdated* there unless it has a
-// tombstone up to the list's counter.
+// An entry of Space::kTombstones, the index through which garbage collection finds tombstones in the order of
+// their counters. It lists keys that got a tombstone in one commit. Writing a key again does not update the
+// list. So a listed key is *outdated* unless it still has a tombstone with a counter of at most `counter`.
 struct TombstoneList {
-  uint64_t counter = 0;       // The highest one of its tombstones.
-  bool has_elements = false;  // Otherwise it has only other keys.
+  uint64_t counter = 0;       // The highest counter of the listed tombstones.
+  bool has_elements = false;  // The list has only elements if true, and no elements if false.
   std::vector<std::string> keys = {};
 
   bool Names(const Timestamp& tombstone) const { return tombstone.counter <= counter; }
 };
 // Returns a key that precedes all lists with this counter.
 std::string FirstTombstoneListKey(uint64_t counter);
-// number: unique in the store. The value of a list is a KeySequence.
+// `number` makes the key unique in the store. The value under this key is a KeySequence.
 std::string EncodeTombstoneListKey(uint64_t counter, bool has_elements, uint64_t number);
-// With an empty value, it reads only the key.
+// Pass an empty value to decode only the list's key.
 absl::StatusOr<TombstoneList> DecodeTombstoneList(absl::string_view key, absl::string_view value);
 
 // Keys of Space::kExpiries, ordered by the node id of the version's origin, a time and its key. The time is
@@ -247,8 +257,8 @@ struct ExpiryKey {
 };
 std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key);
 absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes);
-// The value of such an entry is the size that a string had when it got the entry. It is empty for a
-// collection, whose size changes with its elements.
+// The value of an entry in Space::kExpiries is the size that the string had when the entry was written. It is
+// empty for a collection, whose size changes with its elements.
 std::string EncodeExpiryValue(Value::Kind kind, size_t value_bytes);
 // Returns nothing unless the bytes are a size.
 std::optional<uint64_t> DecodeExpiryValue(absl::string_view bytes);

@@ -12,15 +12,16 @@ namespace {
 
 // The first byte of a record: the kind of value, and which fields follow.
 constexpr uint8_t kKindMask = 0x07;
-constexpr uint8_t kTombstone = 0;  // Otherwise 1 above Value::Kind.
+constexpr uint8_t kTombstone = 0;  // Any other kind is stored as its Value::Kind plus 1.
 constexpr uint8_t kHasAmendments = 0x08;
 constexpr uint8_t kHasRequest = 0x10;
 constexpr uint8_t kExpires = 0x20;
 constexpr uint8_t kHasArrival = 0x40;
-constexpr uint8_t kReplacesExpired = 0x80;  // Of a tombstone.
-constexpr uint8_t kIsExtended = 0x80;       // Of a value.
+constexpr uint8_t kReplacesExpired = 0x80;  // The meaning of this bit in a tombstone.
+constexpr uint8_t kIsExtended = 0x80;       // The meaning of the same bit in a value.
 
-// The first byte of an arrival: the way, and where the sender's node id is.
+// The first byte of an encoded Arrival: its way, and whether the sender is the version's writer or another
+// node, whose id then follows.
 constexpr uint8_t kWayMask = 0x0f;
 constexpr uint8_t kFromWriter = 0x10;
 constexpr uint8_t kFromOther = 0x20;
@@ -110,7 +111,7 @@ std::string JoinRecord(const RecordView& view, std::string out) {
   const size_t bytes = kNumbersBytes + view.context.size() + view.request.size() + view.arrival.size() +
                        view.amendments.size() + view.value.size();
   out.clear();
-  if (out.capacity() < bytes) std::string().swap(out);  // Otherwise it would double.
+  if (out.capacity() < bytes) std::string().swap(out);  // Otherwise reserve could double the capacity.
   out.reserve(bytes);
   out.push_back(static_cast<char>(FlagsOf(view)));
   PutVarint(view.counter, &out);
@@ -148,9 +149,9 @@ OriginNumber RecordEncoder::NumberOf(const Origin& origin) {
   return it->second;
 }
 
-// The lowest counters come first, so that older contexts contain a beginning of the floor, too.
+// Appends the entries by ascending counter, so that older contexts also match a prefix of the floor.
 void RecordEncoder::ExtendFloor(const VersionVector& finished) {
-  // The final counter of an incarnation rises again only if lost writes reappear.
+  // An origin needs a further entry only if its final counter rises, which happens if lost writes reappear.
   constexpr size_t kEntriesPerOriginMax = 4;
   std::vector<Dictionary::FloorEntry> entries;
   for (const auto& [origin, counter] : finished) entries.push_back({NumberOf(origin), counter});
@@ -164,7 +165,8 @@ void RecordEncoder::ExtendFloor(const VersionVector& finished) {
   }
 }
 
-// Uses the longest floor whose last entry the context has, and lists the entries that differ from that floor.
+// Chooses the longest prefix of the floor whose last entry is in the context. Encodes the length of that
+// prefix, and then the entries in which the context differs from the prefix.
 void RecordEncoder::EncodeContext(uint64_t counter, const CausalContext& context) {
   const std::vector<CausalContext::Entry>& lags = context.lags();
   const std::vector<Origin>& origins = dictionary_->origins;

@@ -1,8 +1,9 @@
 // The stored form of a version, its *record*. docs/internals/on-disk-format.md specifies the bytes.
 //
-// A record names origins by their numbers in the store's dictionary, and replaces the finished incarnations
-// in its causal context by one number, the floor. So its size does not depend on the number of past
-// incarnations. Decoding restores a context that covers exactly the same writes.
+// A record refers to origins by their numbers in the store's Dictionary (record.h). In the record's causal
+// context, one number stands for the entries of all finished incarnations: the length of a prefix of
+// Dictionary::floor. So the size of a record does not depend on the number of past incarnations. Decoding
+// restores a context that covers exactly the same writes.
 //
 // Decoding never trusts its input: a malformed record is DATA_LOSS (DATA_CORRUPT).
 // Pure; the classes are not thread-safe.
@@ -34,12 +35,13 @@ struct RecordView {
   OriginNumber origin = 0;
   std::optional<Value::Kind> kind;  // Unset: a tombstone.
   absl::string_view value;
-  uint64_t expires_unix_ms = 0;  // These three as in Version.
+  uint64_t expires_unix_ms = 0;  // This field and the next two are as in Version.
   bool replaces_expired = false;
   absl::string_view amendments;
-  // Local to the store: the expiry has been extended by this time since the value got its entry in the index.
+  // How far the expiry has been extended since the value's entry in the expiry index was written. That entry
+  // is at expires_unix_ms - extension_ms. Not replicated.
   uint64_t extension_ms = 0;
-  // These three are still encoded. The last two may be empty.
+  // These three fields are still encoded. `request` and `arrival` may be empty.
   absl::string_view context;
   absl::string_view request;
   absl::string_view arrival;
@@ -58,23 +60,24 @@ uint64_t ArrivalUnixMsOf(const RecordView& view);
 std::string WithoutRequestAndArrival(RecordView view);
 // The inverse of ParseRecord. Reuses the memory of `out`.
 std::string JoinRecord(const RecordView& view, std::string out = {});
-// As ContentHash::PartOf. origin: the one that the view names.
+// As ContentHash::PartOf. `origin` is the origin that view.origin stands for.
 std::optional<Hash128> HashPartOf(absl::string_view key, const RecordView& view, const Origin& origin);
 
 class RecordEncoder {
  public:
-  // The dictionary must outlive the encoder. After the first call, only the encoder may change it.
+  // The dictionary must outlive the encoder. After the first call, only the encoder may change the
+  // dictionary.
   explicit RecordEncoder(Dictionary* dictionary) : dictionary_(dictionary) {}
 
   // Returns the version's record, with `arrival` in place of the version's own. Adds unknown origins to the
-  // dictionary. Consecutive versions of one event share the work for their timestamp, context and tag.
-  // extension_ms: as in RecordView. Reuses the memory of `out`.
+  // dictionary. For consecutive versions of one event, the timestamp, context and request tag are encoded
+  // only once. `extension_ms` is as in RecordView. Reuses the memory of `out`.
   std::string Encode(const Version& version, const Arrival& arrival, uint64_t extension_ms = 0,
                      std::string out = {});
-  // Adds the origin to the dictionary if it is new.
+  // Returns the origin's number, and adds the origin to the dictionary if it is new.
   OriginNumber NumberOf(const Origin& origin);
-  // Lets later records omit these entries of their contexts. Any vector is correct, but only the final
-  // counters of finished incarnations save space.
+  // Appends these entries to Dictionary::floor, so that later records can omit them from their contexts. Any
+  // vector is safe, but only the final counters of finished incarnations save space.
   void ExtendFloor(const VersionVector& finished);
 
  private:
@@ -87,12 +90,12 @@ class RecordEncoder {
   uint64_t counter_ = 0;
   OriginNumber origin_ = 0;
   CausalContext context_;
-  std::vector<OriginNumber> context_origins_;  // Of each entry of context_.
+  std::vector<OriginNumber> context_origins_;  // The origin number of each entry of context_.
   std::string context_bytes_;                  // Empty before the first version.
   RequestTag request_;
   std::string request_bytes_;
 
-  // Counters by origin number. Members only for their memory.
+  // Temporary buffers with a counter for each origin number. They are members only to avoid allocations.
   std::vector<uint64_t> known_;
   std::vector<uint64_t> implied_;
 };
@@ -104,8 +107,9 @@ class RecordDecoder {
 
   // Consecutive versions of one event share their causal context.
   absl::StatusOr<Version> Decode(absl::string_view record);
-  // True only if IsWithin holds for the decoded version, and nearly always then. Takes no time for the floor.
-  // REQUIRES: the vector covers those of all earlier calls.
+  // A fast, conservative form of IsWithin (version.h) that does not decode the record or iterate over the
+  // floor. It has rare false negatives, but no false positives. REQUIRES: `version_vector` covers the vectors
+  // of all earlier calls.
   bool IsWithin(const VersionVector& version_vector, const RecordView& view);
 
  private:
@@ -114,18 +118,20 @@ class RecordDecoder {
 
   const Dictionary* const dictionary_;
   std::vector<OriginNumber> sorted_;  // All numbers, in the order of their origins.
-  std::vector<uint64_t> known_;       // Counters by origin number. A member only for its memory.
+  // A temporary buffer of counters by origin number, kept to avoid allocations.
+  std::vector<uint64_t> known_;
   // The previous version.
   uint64_t counter_ = 0;
   std::string context_bytes_;
   std::optional<CausalContext> context_;
-  // An earlier argument of IsWithin by origin number, and how many entries of the floor it covers.
+  // A cache for IsWithin: an earlier version vector by origin number, and how many entries of the floor it
+  // covers.
   std::vector<uint64_t> covered_;
   size_t covered_floor_ = 0;
 };
 
 // Decodes the records of a store. Reads the store's dictionary at the first call, and again if a record needs
-// a newer one. Also returns the store's errors.
+// a newer dictionary. Also returns the store's errors.
 class VersionReader {
  public:
   // The store must outlive the reader.
@@ -146,8 +152,8 @@ class VersionReader {
   RecordDecoder decoder_;
 };
 
-// A version with a dictionary of its own and without its arrival, so that every node can decode it. Equal
-// versions have equal bytes.
+// Encodes a version in a self-contained form that every node can decode: with its own dictionary, and without
+// its arrival. Equal versions have equal bytes.
 std::string EncodeVersion(const Version& version);
 absl::StatusOr<Version> DecodeVersion(absl::string_view bytes);
 

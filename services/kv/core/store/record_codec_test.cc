@@ -28,7 +28,8 @@ class RecordCodecTest : public ::testing::Test {
     version.causal_context = CausalContext(known, counter);
     return version;
   }
-  // A tombstone of origin 0 at counter 10. `context`: the floor, then pairs of origin and lag.
+  // Returns a hand-made record of a tombstone of origin 0 at counter 10. `context` is the length of the
+  // floor, followed by pairs of origin number and lag.
   static std::string Forged(char flags, const std::vector<uint64_t>& context, const std::string& rest = "") {
     std::string numbers;
     for (const uint64_t number : context) PutVarint(number, &numbers);
@@ -82,7 +83,8 @@ TEST_F(RecordCodecTest, CarriesNothingOverFromThePreviousVersion) {
   RoundTrip(Knowing({}, 20));
 }
 
-// A context that gains an entry hides a conflict, and a context that loses one invents a conflict.
+// The context must be restored exactly: an extra entry would hide a conflict, and a missing entry would
+// invent one.
 TEST_F(RecordCodecTest, RestoresContextsThatDifferFromTheFloor) {
   const Origin c1 = IncarnationOfC(1);
   const Origin c2 = IncarnationOfC(2);
@@ -168,7 +170,8 @@ TEST_F(RecordCodecTest, RejectsFlagsAndFieldsThatTheEncoderNeverWrites) {
     EXPECT_TRUE(IsRejected(Forged(0x40, {0}, arrival))) << "an invalid arrival";
 }
 
-// Encoded again, the record would lack the fingerprint and differ from the original.
+// If the decoder accepted an empty id, encoding the version again would drop the fingerprint, and give other
+// bytes.
 TEST_F(RecordCodecTest, RejectsAnEmptyRequestId) {
   dictionary_.origins = {kA};
   for (const std::string id : {"", "id"}) {
@@ -196,7 +199,7 @@ TEST_F(RecordCodecTest, RejectsTruncatedRecordsAndSurvivesAlteredOnes) {
   }
 }
 
-// Peers receive the origins of a context in order and only once.
+// Peers require the origins of a context to be sorted and distinct.
 TEST_F(RecordCodecTest, OrdersTheContextByOriginWhateverTheirNumbers) {
   encoder_.NumberOf(IncarnationOfC(1));
   encoder_.NumberOf(kB);

@@ -24,7 +24,7 @@ using Outcome = RequestRecord::Outcome;
 struct DecidedError {
   Outcome outcome;
   absl::StatusCode code;
-  const char* reason;  // With UBSan, GCC cannot make a string_view of it at compile time.
+  const char* reason;  // Not a string_view, which GCC with UBSan cannot construct at compile time.
   absl::string_view what;
 };
 constexpr DecidedError kDecidedErrors[] = {
@@ -33,7 +33,7 @@ constexpr DecidedError kDecidedErrors[] = {
     {Outcome::kWrongType, absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
      "the value had another type"},
     {Outcome::kNotInteger, absl::StatusCode::kFailedPrecondition, reasons::kValueNotInteger,
-     "the value was no integer"},
+     "the value was not an integer"},
     {Outcome::kOverflow, absl::StatusCode::kOutOfRange, reasons::kCounterOverflow,
      "the sum was out of range"},
 };
@@ -42,7 +42,8 @@ uint64_t FingerprintOf(absl::string_view bytes) {
   return XXH3_64bits(bytes.data(), bytes.size());
 }
 
-// The first error may have shown a part of a value, so only its code, reason and key are repeated.
+// Rebuilds the error of the first attempt from its code, reason and key. The original message is not stored,
+// because it may have quoted part of a value.
 absl::Status RepeatError(const RequestRecord& record, absl::Span<const Operation> operations) {
   const DecidedError& error = *absl::c_find_if(
       kDecidedErrors, [&](const DecidedError& each) { return each.outcome == record.outcome; });
@@ -86,8 +87,8 @@ void PutEffect(const Operation& operation, std::string* effect) {
   const auto* increment = operation.As<action::Increment>();
   PutEffect(put ? &put->value : nullptr, increment ? std::make_optional(increment->delta) : std::nullopt,
             effect);
-  // Hashes the requested expiry, because a retry comes later and would get another expiry time from the
-  // same ttl. The complement of an expiry time never equals a ttl.
+  // Hash the TTL as requested, not the resulting expiry time, which would differ for a later retry. An
+  // absolute time is complemented, so that it never equals a TTL.
   const bool is_time = !expiry.IsNever() && expiry.ttl_ms() == 0;
   PutVarint(is_time ? ~expiry.UnixMs(0) : expiry.ttl_ms(), effect);
 }
@@ -164,7 +165,8 @@ void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
       Drop(known->second, batch);
       return Record(request, batch);
     }
-    // The sum of a field arrives with its element, right behind the header.
+    // The id is already recorded, but may still lack its sum: for an increment of a field, the sum arrives
+    // with the element, after the header.
     if (held.sum || !request.sum || held.version != request.version) return;
     held.sum = request.sum;
     return batch->Put(Space::kRequests, BigEndian(number), EncodeRequest(held));

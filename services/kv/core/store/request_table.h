@@ -1,14 +1,16 @@
-// Recent request ids with their results, so that each id has one answer, and its write is applied once.
+// Recent request ids with their results, so that a retry gets the first result, and its write is applied
+// once.
 //
-// A write without an effect has a record only if a further attempt could do harm; see Proposer::WriteNow.
-// No record holds a key or a value.
+// A write without an effect has a record only if running a retry of that write could do harm; see
+// Proposer::WriteNow. No record holds a key or a value.
 //
-// Bounded: beyond `entries_max`, an old id is dropped, and a later retry of it counts as a new write. The
-// node's own writes and those of its peers can each claim half of the table. So the catch-up after a crash
-// cannot displace the ids that clients are about to retry. Stored in memory and, in the same batch as the
-// writes, in Space::kRequests under ascending numbers.
+// The table is bounded: beyond `entries_max`, an old id is dropped, and a later retry of it is treated as a
+// new write. The node's own writes and those of its peers are each guaranteed half of the table. So the
+// peers' ids that arrive in the catch-up after a crash cannot displace this node's own ids, which clients are
+// about to retry. The table is kept in memory, and stored in Space::kRequests under ascending numbers, in the
+// same batch as the writes.
 //
-// A node of a pair has the ids of all writes that its version vector covers, within that bound; see Sender.
+// Up to `entries_max`, a node of a pair has the ids of all writes that its version vector covers; see Sender.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_REQUEST_TABLE_H_
@@ -40,28 +42,31 @@ class RequestTable {
   // Loads the stored ids.
   absl::Status Load(const StoreReader& store);
 
-  // Returns the request id of a write with a fingerprint of its effect; empty without a request id.
+  // Returns the write's request id with a fingerprint of its operations. The tag is empty if there is no
+  // request id.
   static RequestTag TagOf(const Proposal& proposal);
-  // Returns the record, without its version, of a write for which the data has decided that it has no effect.
-  // Returns nothing for a write with an effect, and for a refusal that can pass, such as DISK_FULL.
+  // If the stored data caused the write to have no effect, as with a failed condition, returns the record of
+  // that outcome, without its version. Returns nothing for a write with an effect, and for a temporary error
+  // such as DISK_FULL.
   static std::optional<RequestRecord> RecordWithoutEffect(RequestTag tag,
                                                           const absl::StatusOr<WriteResult>& result);
-  // Returns the result or the error of an earlier attempt, if there was one. Such an error has the
-  // metadata "replayed". operations: those of the tag. INVALID_ARGUMENT (REQUEST_ID_REUSED): the id was used
-  // for another write.
+  // Returns the result or the error of an earlier attempt, if there was one. Such an error has the metadata
+  // "replayed". `operations` are those from which `tag` was computed. Returns INVALID_ARGUMENT
+  // (REQUEST_ID_REUSED) if the id was used for another write.
   std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag,
                                                     absl::Span<const Operation> operations) const;
 
-  // Stores a new request id, and drops an old one if there are too many. If two nodes have run one id, a
+  // Stores a new request id, and drops an old one if there are too many. If two nodes have run the same id, a
   // record with an effect replaces one without. REQUIRES: the id is not empty.
   void Record(const RequestRecord& request, WriteBatch* batch);
-  // As Record, for a record from the table of another node. It has the complete result, so it replaces a
-  // record of the same write, and then counts as the newest one.
+  // As Record, for a record from the table of another node. Such a record has the complete result, so it
+  // replaces a local record of the same write, and becomes the newest entry.
   void Adopt(const RequestRecord& request, WriteBatch* batch);
-  // Drops the ids of this node's writes from this counter on, because they are undone.
+  // Drops the ids of this node's writes from this counter on, because these writes are being rolled back.
   void ForgetOwnFrom(uint64_t counter, WriteBatch* batch);
 
-  // Returns the records of the writes that the vector does not cover, those of each node in their order.
+  // Returns the records of the writes that the vector does not cover. Each node's records are ordered oldest
+  // first.
   std::vector<RequestRecord> NotCoveredBy(const VersionVector& known) const;
 
   size_t size() const { return by_id_.size(); }
@@ -77,7 +82,7 @@ class RequestTable {
     return request.version.origin.node_id == node_id_ ? own_ : replicated_;
   }
   void Drop(const Entry& entry, WriteBatch* batch);
-  // Returns the next position.
+  // Drops the entry at `position`, and returns the next position.
   Queue::iterator Drop(Queue* queue, Queue::iterator position, WriteBatch* batch);
 
   const std::string node_id_;

@@ -57,7 +57,7 @@ TEST_F(RequestTableTest, KeepsTheFirstRecordOfARequestId) {
   EXPECT_EQ(Stored(), 1u);
 }
 
-// Otherwise a node would deny a lock that its client has got on the other side of a cut.
+// Otherwise a node would deny a lock that its client has acquired on the other side of a network partition.
 TEST_F(RequestTableTest, PrefersTheRecordOfAnEffectInEitherOrder) {
   RequestRecord failed = MakeRequest("a", 1);
   failed.version = {2, {"B", 1}};

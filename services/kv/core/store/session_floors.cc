@@ -37,7 +37,8 @@ void SessionFloors::OnRecord(absl::string_view key, const Version& version) {
   lists_.emplace(version.timestamp, *std::move(list));
 }
 
-// The key is new, because an incarnation knows all of its own records.
+// The key is unique: it contains the writer's incarnation and the number of floor records on this node, and
+// that number grows with each record that the incarnation writes.
 Operation SessionFloors::NewRecord(const Origin& writer, const VersionVector& finished) const {
   Value value{Value::Kind::kData, ""};
   PutVersionVector(finished, &value.bytes);
@@ -59,7 +60,8 @@ VersionVector SessionFloors::Shorten(const VersionVector& session) const {
   return shortened;
 }
 
-// Begins with the latest record, because its list may cover earlier ones.
+// Begins with the latest record, because its list may cover the timestamps of earlier records, whose lists
+// must then be added, too.
 VersionVector SessionFloors::Expand(VersionVector session) const {
   for (auto it = lists_.rbegin(); it != lists_.rend(); ++it) {
     if (session.Covers(it->first)) session.RaiseAll(it->second);

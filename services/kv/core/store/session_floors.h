@@ -1,8 +1,9 @@
 // Keeps sessions short, although version vectors gain an entry with every incarnation.
 //
-// A *floor record* is a system record that lists the final counters of finished incarnations. It is written
-// once and never replaced. No node's version vector covers the record without also covering its list
-// (Exchange::Admit ensures this). So a session that covers the record need not repeat the list.
+// A *floor record* is a replicated system key that lists the final counters of finished incarnations. It is
+// written once and never replaced. No node's version vector covers the record without also covering its list
+// (Exchange::CheckMergeable ensures this). So a session that covers the record can omit the entries that the
+// record lists.
 //
 // A plain value; pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_SESSION_FLOORS_H_
@@ -24,12 +25,12 @@ namespace lamppost::kv {
 
 inline constexpr absl::string_view kFloorKeyPrefix("\0floor/", 7);
 
-// Returns the entries above 0 whose incarnations write no more: the vector has a newer incarnation of the
-// node, or the node was removed.
+// Returns the nonzero entries of the *finished* incarnations, which write no more: the vector has a newer
+// incarnation of the node, or the node was removed.
 VersionVector FinishedEntries(const VersionVector& version_vector,
                               absl::FunctionRef<bool(const std::string& node_id)> is_removed);
 
-// Returns the list of a floor record, or nothing if the version is no valid floor record.
+// Returns the list in a floor record, or nothing if the version is not a valid floor record.
 std::optional<VersionVector> ReadFloorRecord(absl::string_view key, const Version& version);
 
 class SessionFloors {
@@ -41,10 +42,11 @@ class SessionFloors {
 
   // Removes the entries that the session implies by covering a floor record.
   VersionVector Shorten(const VersionVector& session) const;
-  // Adds those entries. A read works with a short session, but a watch or a causal context needs all entries.
+  // The inverse of Shorten. A read works with a short session, but a watch or a causal context needs all
+  // entries.
   VersionVector Expand(VersionVector session) const;
 
-  // The entries of all records.
+  // The union of the lists of all floor records.
   const VersionVector& recorded() const { return recorded_; }
   size_t size() const { return lists_.size(); }
 

@@ -80,7 +80,8 @@ TEST_F(SessionFloorsTest, NoRecordReplacesAnother) {
   EXPECT_EQ(keys.size(), 4u);
 }
 
-// A record that lists its own timestamp would remove the entry that implies it.
+// A record must not list its own timestamp: Shorten would then remove the very session entry that implies the
+// list.
 TEST_F(SessionFloorsTest, IgnoresInvalidRecords) {
   Record({10, a1_}, {{a1_, 10}});
   KeyedVersion record = FloorRecordOf(floors_, {10, a2_}, {{a1_, 5}});

@@ -1,8 +1,8 @@
-// Paces the sweeps that remove expired values and tombstones.
+// Paces the sweeps, the background scans that remove expired values and tombstones.
 //
-// While the node takes writes, each group sweeps in proportion to them. So the sweeps keep up with any load,
-// share the commits of the writes, and delay no write for long. Otherwise they run in large steps without a
-// pause.
+// While the node receives writes, each group (table.h) does sweep work in proportion to the writes of the
+// previous group. So the sweeps keep up with any load, share the commits of the writes, and delay no write
+// for long. On an idle node, the sweeps run in large steps without a pause.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_SWEEP_PACE_H_
@@ -30,9 +30,10 @@ class SweepPace {
     is_busy_ = now_ms < busy_until_ms_;
   }
 
-  // How many entries a sweep may visit in this group. idle_max: the number without writes. entries_per_key:
-  // how many entries a written key can leave to this sweep. The sweep gains a quarter on the writes; more
-  // would make it run in bursts, which clients notice.
+  // Returns how many entries a sweep may visit in this group. `idle_max` is the limit on an idle node.
+  // `entries_per_key` is how many entries one written key can create for this sweep. Under load, the sweep
+  // runs 25% faster than the writes create work. A higher rate would make it run in bursts, which clients
+  // notice as latency.
   size_t VisitsMax(size_t idle_max, size_t entries_per_key = 1) const {
     if (!is_busy_) return idle_max;
     const size_t entries = entries_per_key * previous_keys_;

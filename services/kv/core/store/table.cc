@@ -17,12 +17,14 @@ namespace lamppost::kv {
 
 namespace {
 
-// Of a stored record. Most writes need only its summary, and a group may overwrite thousands of large values.
+// Larger stored records are not kept in memory after a read. Most writes need only the VersionSummary, and
+// one group may overwrite thousands of large values.
 constexpr size_t kKeptBytesMax = 4096;
-// For NoteProgress.
+// The cost of a lookup, in the steps of NoteProgress.
 constexpr size_t kStepsForALookup = 8;
 
-// A change of an element can fill or empty its collection, and the counts of the keys then need the header.
+// If the key is an element, loads its header. A change of an element can make its collection empty or
+// non-empty, and updating the key counts then needs the header.
 absl::Status ReadHeaderOf(const std::string& key, Table* table) {
   return IsElementKey(key) ? table->TimestampOf(std::string(OwnerOf(key))).status() : absl::OkStatus();
 }
@@ -50,8 +52,8 @@ absl::Status Table::Load() {
   return log_.Load(*store_);
 }
 
-// Only the first call reads the store. A full Sync to an empty node sends its keys in ascending order, and
-// so needs no further reads.
+// Only the first call reads the store. A full Sync to an empty node sends its keys in ascending order, so
+// each key is beyond all earlier keys, and the receiver need not look it up in the store.
 bool Table::IsBeyondAllKeys(absl::string_view key) {
   if (!greatest_key_) {
     const std::unique_ptr<Cursor> last = store_->ScanReverse(Space::kData, "", "");
@@ -114,10 +116,10 @@ absl::StatusOr<Table::Slot*> Table::SlotOf(const std::string& key) {
   return AddRead(key, *std::move(record));
 }
 
-// A key that is skipped here is read, or reported as damaged, when it is used.
+// Ignores errors. A key that is skipped here is read, or reported as corrupt, when it is used.
 void Table::Prefetch(absl::Span<const absl::string_view> keys) {
   constexpr size_t kBytesMax = size_t{4} << 20;
-  constexpr size_t kKeysMax = 4096;  // The store reports no progress.
+  constexpr size_t kKeysMax = 4096;  // Read in chunks, because the store reports no progress during a read.
   for (; keys.size() > kKeysMax; keys.remove_prefix(kKeysMax)) Prefetch(keys.first(kKeysMax));
   if (keys.size() < 2) return;
   std::vector<absl::string_view> unknown;
@@ -247,7 +249,8 @@ void Table::Report(const Slot& slot, Version version, const Arrival& arrival) co
   merge_observer_(slot.key, TimestampIn(slot), version);
 }
 
-// Usually the incoming version knew the present one, whose timestamp then suffices.
+// Usually the incoming version had seen the current version. Checking that needs only the current version's
+// timestamp, so its record need not be decoded.
 absl::StatusOr<const Version*> Table::CurrentFor(const Version& incoming, Slot* slot) {
   const std::optional<Timestamp> held = TimestampIn(*slot);
   if (!held || (*held < incoming.timestamp && incoming.Knew(*held))) return nullptr;
@@ -315,7 +318,7 @@ absl::Status Table::Drop(const std::string& key) {
   return absl::OkStatus();
 }
 
-// An unreadable version counts as none.
+// An unreadable previous version is treated as absent.
 void Table::Announce(Slot* slot, const Version* after, uint64_t now_unix_ms) {
   KeyChange& change = key_changes_.Of(OwnerOf(slot->key));
   change.is_written |= after != nullptr;
@@ -355,7 +358,8 @@ void Table::UpdateCollections(const Slot& slot, const std::optional<VersionSumma
 void Table::Clear(Slot* slot) {
   if (slot->now) {
     if (!slot->now->is_tombstone) HashOf(*slot).Remove(slot->key, slot->now->part);
-    // The counts come from the disk, so damage can make them too low. That is no reason for an assertion.
+    // The counts were read from the disk, so corruption can make them too low. Tolerate that instead of
+    // asserting.
     uint64_t* const count = CountOf(*slot);
     if (count != nullptr && *count > 0) --*count;
     if (slot->now->is_tombstone && IsClientKey(slot->key) && state_->key_tombstones > 0)
@@ -369,9 +373,10 @@ void Table::Clear(Slot* slot) {
   if (IsSystemKey(slot->key)) changed_system_keys_.push_back(slot->key);
 }
 
-// No entry before the position of the counts belongs to an extended value, because it would never move.
-// A large value gets a new entry at once, because a move writes the value again, and many can be due
-// together.
+// A result of 0 gives the value a new entry in the expiry index now. Two special cases return 0 even for an
+// extended expiry. The first is an old entry that KeyCounts has already passed, because nothing would ever
+// move that entry. The second is a large value, because moving an entry later rewrites the value, which is
+// expensive if many large values are due together.
 uint64_t Table::ExtensionOf(const Slot& slot, const Version& version) const {
   constexpr size_t kMovedBytesMax = 2048;
   if (!version.value || version.value->bytes.size() + version.amendments.size() > kMovedBytesMax) return 0;
@@ -392,11 +397,13 @@ bool Table::MoveExpiryEntry(const std::string& key) {
   view->extension_ms = slot->now->extension_ms = 0;
   slot->record = JoinRecord(*view);
   slot->changed = true;
-  if (IsCollection(slot->now->kind)) collections_.Find(key, slot->now->kind);  // For AddStagedChanges.
+  // AddStagedChanges needs the collection to be loaded.
+  if (IsCollection(slot->now->kind)) collections_.Find(key, slot->now->kind);
   return true;
 }
 
-// A peer that has put or removed an element has already reported the dead writes that it had.
+// Passes an element that is about to be replaced to the ElementObserver. Skips a plain put or removal from a
+// peer, because the peer has already reported the dead writes in its own copy of the element.
 void Table::ReportReplacedElement(Slot* slot, const Version& successor, const Arrival& arrival) {
   const std::optional<ElementKey> element = ParseElementKey(slot->key);
   if (!element) return;
@@ -414,7 +421,8 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
   if (!IsSystemKey(slot->key)) Announce(slot, &version, arrival.unix_ms);
   const std::optional<VersionSummary> before = slot->now;
   if (element_observer_ && before && !before->is_tombstone) ReportReplacedElement(slot, version, arrival);
-  // A version from a peer may have extended the value in time.
+  // Only a local write proves that the old value had expired. A peer may have extended the value before its
+  // expiry.
   const uint64_t now_unix_ms = arrival.way == Arrival::Way::kWritten ? arrival.unix_ms : 0;
   if (before && before->expires_unix_ms != 0 && IsClientKey(slot->key) &&
       (RemovesExpired(version) || before->expires_unix_ms <= now_unix_ms) &&
@@ -464,8 +472,9 @@ uint64_t Table::LiveBytesOfOwner(const Slot& slot) {
   return collection->IsEmptied() ? 0 : entry.bytes + collection->state.ShownBytes();
 }
 
-// An element can empty, fill or resize a collection without a change of its header. An unreadable header
-// stays in the counts.
+// Applies the staged changes to `counts`. A change of an element can empty, fill or resize a collection
+// without a change of its header, so the second loop visits the collections. An unreadable header stays in
+// the counts.
 void Table::AddStagedChanges(KeyCounts* counts) {
   for (const auto& slot : slots_) {
     NoteProgress(1);
@@ -497,7 +506,7 @@ void Table::AddStagedChanges(KeyCounts* counts) {
   }
 }
 
-// After an error, the counts stay where they are until the next step.
+// If the store fails, the counts keep their position until the next call.
 KeyCounts Table::CountKeys(uint64_t now_unix_ms, size_t visits_max) {
   const auto on_passed = [this](const std::string& key, bool is_extended) {
     if (is_extended || slot_of_.contains(key)) MoveExpiryEntry(key);
@@ -515,7 +524,8 @@ void Table::CountExpiries(uint64_t now_unix_ms, size_t reads_max, uint64_t step_
     CountKeys(now_unix_ms, reads_max * KeyCounts::kVisitsForARead);
 }
 
-// Removes the old entry of the expiry first, because two versions of a key can have the same one.
+// Removes the old entry from the expiry index before it adds the new one, because both can have the same
+// index key.
 void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   NoteProgress(StepsForARecord(slot->key.size()));
   const std::string& key = slot->key;
@@ -549,7 +559,7 @@ void Table::ShortenTombstoneList(std::string index_key, size_t size, absl::Span<
   state_->listed_tombstones -= std::min<uint64_t>(size - kept.size(), state_->listed_tombstones);
 }
 
-// A sweep takes a list as a whole, so it must be short.
+// Splits the new tombstones into short lists, because garbage collection processes a whole list in one step.
 void Table::WriteTombstoneLists(bool of_elements, WriteBatch* batch) {
   constexpr size_t kListKeysMax = 128;
   constexpr size_t kListBytesMax = 16 << 10;

@@ -312,7 +312,7 @@ TEST_F(TableTest, AnExtensionLeavesTheIndexAloneUntilItsEntryIsDue) {
   EXPECT_EQ(indexed_unix_ms(), 5000u);
   put(3, 4000);
   EXPECT_EQ(indexed_unix_ms(), 4000u);
-  put(4, 9000);  // In the group that passes the entry.
+  put(4, 9000);  // Extends the expiry in the same group in which the counts pass the old entry.
   EXPECT_EQ(table_.CountKeys(4500, SIZE_MAX).Of(0), (KeyCounts::Count{1, 1, 9000}));
   EXPECT_EQ(indexed_unix_ms(), 9000u);
   Version large = At(5, std::string(1 << 20, 'v'));

@@ -8,7 +8,7 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kMarksPerRetention = 32;
-// The number of tombstones that a group without writes visits.
+// The number of tombstones that one group visits on an idle node.
 constexpr size_t kVisitedMax = 200;
 
 }  // namespace
@@ -39,7 +39,7 @@ std::string StableHistory::Encode(uint64_t now_ms, uint64_t unix_ms) const {
   return out;
 }
 
-// If the wall clock was set back, the marks count as new.
+// If the wall clock was set back, the marks are treated as new, so tombstones are kept longer.
 absl::Status StableHistory::Load(absl::string_view bytes, uint64_t now_ms, uint64_t unix_ms) {
   Decoder decoder(bytes);
   std::deque<Mark> marks;
@@ -107,7 +107,7 @@ uint64_t TombstoneCollector::AgedUpTo(const Table& table, uint64_t now_ms) {
   return std::max(stable_history_.AgedUpTo(now_ms), is_crowded ? briefly_aged : 0);
 }
 
-// An unreadable version stays in its list.
+// Removes outdated keys from the next lists. A key whose version is unreadable stays in its list.
 void TombstoneCollector::Thin(const Store& store, Table* table, size_t count_max) {
   const auto cursor = store.Scan(Space::kTombstones, std::exchange(thinning_position_, ""), "");
   for (size_t count = 0; cursor->Valid() && count < count_max; cursor->Next()) {
@@ -128,7 +128,8 @@ void TombstoneCollector::Thin(const Store& store, Table* table, size_t count_max
 void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace& pace, uint64_t now_ms,
                                uint64_t unix_ms, Stable stable, Collect collect, WriteBatch* batch) {
   const auto has_too_many = [&] { return table->tombstones() > options_.tombstones_max; };
-  // Collecting costs as much as deleting, so a burst of deletions goes first.
+  // Collecting a tombstone costs as much as the deletion did. So pause during a burst of deletions, to leave
+  // the capacity to clients, unless the tombstones far exceed their limit.
   constexpr uint64_t kBurstTombstonesMin = 2000;
   constexpr uint64_t kBurstFactorMax = 8;
   const uint64_t earlier = std::exchange(tombstones_, table->tombstones());
@@ -151,7 +152,8 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
     if (stable_history_.Note(stable_counter, now_ms) && table->tombstones() > 0)
       batch->Put(Space::kMeta, std::string(kStableHistoryKey), stable_history_.Encode(now_ms, unix_ms));
     crowding_history_.Note(stable_counter, now_ms);
-    // A new member may lack tombstones that had aged before it joined, so age alone is not enough.
+    // A new member may lack tombstones that had aged before it joined, so the sweep also stops at the current
+    // stable counter.
     const uint64_t aged = AgedUpTo(*table, now_ms);
     until_ = has_too_many() ? stable_counter : std::min(stable_counter, aged);
     if (from_ > until_) return;

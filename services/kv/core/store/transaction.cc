@@ -18,7 +18,7 @@
 namespace lamppost::kv {
 namespace {
 
-// The memory of a key that the transaction has read, and of its collection, besides their bytes.
+// The memory overhead of each key that the transaction has read, and of each collection.
 constexpr size_t kBytesForAKey = 200;
 constexpr size_t kBytesForACollection = 2000;
 
@@ -26,7 +26,7 @@ bool FitsInto64Bits(absl::int128 number) {
   return number >= std::numeric_limits<int64_t>::min() && number <= std::numeric_limits<int64_t>::max();
 }
 
-// value: null if there is none.
+// Returns `value` plus `delta`. `value` is null if the key has none.
 absl::StatusOr<int64_t> Incremented(const std::string& key, const Value* value, int64_t delta) {
   Increments increments;
   if (value != nullptr) increments.start = IntegerOf(*value);
@@ -68,7 +68,8 @@ void Transaction::NoteProgress(size_t steps) {
   if (progress_observer_) Fail(progress_observer_());
 }
 
-// A key or element that is written again still has only one version, so only its largest one counts.
+// Charges the memory of a written version. A key or element that is written several times still gets only one
+// version, so only its largest size is charged. `*counted_bytes` tracks the charge so far.
 void Transaction::CountVersion(uint64_t key_bytes, uint64_t value_bytes, uint64_t* counted_bytes) {
   const uint64_t bytes = std::max(VersionMemoryBytes(key_bytes, value_bytes), *counted_bytes);
   AddMemory(bytes - std::exchange(*counted_bytes, bytes));
@@ -112,7 +113,9 @@ Transaction::Key Transaction::Read(const std::string& key) {
   return KeyOf(key, {*record->kind, std::string(record->value)}, record->expires_unix_ms, record->amendments);
 }
 
-// A pop writes the element that it has read, so the table keeps it. A long walk must not fill the table.
+// Reads through the table's cache, because a pop writes the element that it has just read. Once the
+// transaction uses more than kKeptBytesMax, elements that are not cached yet are read directly from the
+// store, so that a long walk does not fill the cache.
 Value Transaction::ReadElement(const std::string& stored_key) {
   constexpr uint64_t kKeptBytesMax = uint64_t{1} << 20;
   NoteProgress(kStepsForALookup);
@@ -154,8 +157,9 @@ std::optional<Value::Kind> Transaction::KindOf(const std::string& key) {
   return item == nullptr ? std::nullopt : std::make_optional(item->value.kind);
 }
 
-// After an error, a key seems to have no value, so a command may open it with a second kind while it still
-// uses the first collection. It then gets an empty one, under a name that no client's key has.
+// After an error, every key seems to have no value, so a command may open a key with a second kind while it
+// still uses the first collection. To keep the pointer to the first collection valid, Open then returns an
+// empty collection under a dummy name that no client key can have.
 Collection* Transaction::Open(const std::string& key, Value::Kind kind) {
   Key* const opened = status_.ok() ? Load(key) : &keys_[std::string{'\0', static_cast<char>(kind)}];
   if (opened->collection == nullptr || opened->collection->kind() != kind) {
@@ -173,7 +177,7 @@ Collection* Transaction::Open(const std::string& key, Value::Kind kind) {
   return opened->collection.get();
 }
 
-// Without a writer, the operations are never applied.
+// Without a writer, the operations are never applied, so a dummy timestamp is enough.
 ListNames* Transaction::list_names() {
   if (writer_ != nullptr) return writer_->list_names();
   if (!list_names_) list_names_.emplace(Timestamp{UINT64_MAX, {}});
@@ -264,14 +268,15 @@ bool Transaction::HasExpiredSince(const std::string& key, uint64_t unix_ms) {
   if (!status_.ok() || !CheckKey(key).ok()) return false;
   const absl::StatusOr<bool> had_value = table_->HasValue(key, unix_ms);
   Fail(had_value.status());
-  return had_value.value_or(false) && !*table_->HasValue(key, now_unix_ms_);  // It has just been read.
+  return had_value.value_or(false) && !*table_->HasValue(key, now_unix_ms_);  // Cannot fail now.
 }
 
 void Transaction::Touch(const std::string& key) {
   if (status_.ok()) keys_.at(key).is_touched = true;
 }
 
-// Merges the keys of the store with those that this transaction knows, which include the table's changes.
+// Iterates over the stored keys and keys_ together, in key order. The first scan loads the keys that the
+// table has changed into keys_.
 std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visits_max, Visit visit) {
   RecordAllKeys();
   const absl::string_view end = range.end.empty() || IsElementKey(range.end) ? kElementKeyPrefix : range.end;
@@ -286,8 +291,8 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
   for (size_t visits = 0; status_.ok() && (stored->Valid() || next != last); ++visits) {
     const bool is_known = next != last && (!stored->Valid() || next->first <= stored->key());
     const absl::string_view key = is_known ? absl::string_view(next->first) : stored->key();
-    // A client may continue the scan at another node. So the scan never stops at an absent key that this
-    // transaction has only looked up.
+    // The returned key is a cursor that a client may use on another node. So never stop at a nonexistent key
+    // that is in keys_ only because this transaction has looked it up.
     const bool is_position = !is_known || next->second.had_value || next->second.IsWritten();
     if (visits >= visits_max && is_position) return std::string(key);
     NoteProgress(kStepsForALookup);
@@ -404,9 +409,9 @@ void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
   written->changes_expiry = expires_unix_ms != 0 || written->had_expiry;
 }
 
-// Increments that lead from one end of the 64-bit range to the other do not fit into one delta, and become a
-// Put. An emptied collection keeps its expiry in its header: removing it would outlast the expiry of
-// concurrent elements. REQUIRES: NeedsOperations.
+// Two special cases: if the sum of the increments does not fit into 64 bits, the increments become a Put. And
+// an emptied collection keeps its expiry in its header, because a change to "never" would win over the expiry
+// of concurrently added elements. REQUIRES: key.NeedsOperations().
 void Transaction::AppendOperations(std::string name, Key key, std::vector<Operation>* operations) {
   const auto append = [&](Action action) { operations->emplace_back(std::move(name), std::move(action)); };
   if (key.is_base && !key.HasValue()) return append(action::Delete());
@@ -432,7 +437,8 @@ absl::StatusOr<std::vector<Operation>> Transaction::TakeOperations(size_t value_
     auto entry = keys_.extract(keys_.begin());
     Key& key = entry.mapped();
     key.DropExpiryIfEmptied();
-    // Without a writer, the caller may still change the operations, or drop them.
+    // Without a writer, the caller may still change or drop the operations, so set neither is_rewrite nor
+    // is_modified in that case.
     const bool is_rewrite = writer_ != nullptr && !key.is_touched;
     size_t next = operations.size();
     if (key.NeedsOperations()) {

@@ -90,8 +90,8 @@ class TakeTest : public TransactionTest {
       return --count > 0;
     });
   }
-  // B pushes one job that A does not see. Then A runs the steps, and deletes its 100 jobs. Returns how many
-  // remain.
+  // B pushes one job that A does not see. Then A runs the steps, and deletes the list with its own 100 jobs.
+  // Returns how many jobs remain after the merge.
   uint64_t RemainingAfter(const Steps& steps) {
     Transact(0, {[](Transaction* t) { Push(t, 100); }});
     Settle();

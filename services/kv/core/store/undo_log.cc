@@ -14,12 +14,13 @@ namespace lamppost::kv {
 namespace {
 
 // A record is a sequence of entries: kind (byte), key, counter (varint), version (string). Keys and counters
-// are stored as in the log of writes.
+// are encoded as in the write log (write_log.cc).
 struct UndoEntry {
   UndoLog::EntryKind kind;
   absl::string_view key;
-  uint64_t counter;           // Only of kWrite and kOutcome.
-  absl::string_view version;  // kWrite: as in the table. kReceived: from EncodeVersion.
+  uint64_t counter;  // Only of kWrite and kOutcome.
+  // kWrite: the previous record, as the table stores it. kReceived: the output of EncodeVersion.
+  absl::string_view version;
 };
 
 absl::Status ForEachUndoEntry(absl::string_view record, absl::FunctionRef<void(const UndoEntry&)> visit) {
@@ -34,7 +35,8 @@ absl::Status ForEachUndoEntry(absl::string_view record, absl::FunctionRef<void(c
   return absl::OkStatus();
 }
 
-// An undo restores a key as it was before its first write above the counter, unless a final write follows.
+// A rollback restores a key to its state before its first write above `counter`, unless a kFinalWrite of the
+// key follows.
 enum class UndoEffect { kNone, kRestoresKey, kKeepsKey };
 UndoEffect EffectOnUndo(const UndoEntry& entry, uint64_t counter) {
   if (entry.kind == UndoLog::kFinalWrite) return UndoEffect::kKeepsKey;
@@ -90,8 +92,8 @@ absl::Status UndoLog::LoadUndo(const StoreReader& store) {
   return absl::OkStatus();
 }
 
-// Keeps the records small, because the store reads a whole record even when it only looks for a neighbouring
-// key.
+// Starts a new record at kRecordBytes, because RocksDB reads a whole record even when it only looks for a
+// neighbouring key.
 void UndoLog::AddEntry(EntryKind kind, absl::string_view key, uint64_t counter, absl::string_view version) {
   constexpr size_t kRecordBytes = size_t{240} << 10;
   if (staged_bytes_.empty() || staged_bytes_.back().size() >= kRecordBytes) {
@@ -184,8 +186,8 @@ absl::StatusOr<absl::string_view> UndoLog::Read(const StoreReader& store, const 
   return record->substr(extent.offset, extent.size);
 }
 
-// The steps keep the order of the log, so that the undo reads each record at most twice: for the headers and
-// strings, and for the elements.
+// The steps keep the order of the log, so that the rollback reads each record at most twice: once for headers
+// and strings, and once for elements.
 absl::StatusOr<std::deque<UndoLog::PlannedStep>> UndoLog::Plan(
     const StoreReader& store, uint64_t counter, absl::FunctionRef<void(size_t bytes)> on_read) {
   std::deque<PlannedStep> steps;

@@ -1,11 +1,14 @@
-// The earlier versions of the keys that a primary has written, until its replica has confirmed the writes.
+// The undo log: the previous versions of the keys that a primary has written, kept until its replica has
+// confirmed the writes.
 //
-// A former primary uses the log to take back writes that its peer has not received. Each commit adds its
-// records, usually one, and removes the confirmed ones. The log is short, because clients wait for the
-// confirmations. But the replaced values of a few short deletions can exceed the memory.
+// After a failover, the former primary uses the log to roll back the writes that its peer has not received.
+// Each commit adds its log records, usually one, and removes the confirmed records. The log has few entries,
+// because clients wait for the confirmations. But the log may not fit into memory, because it holds the
+// previous values, and a few deletions can replace large values.
 //
-// So an *undo* goes key by key, over any number of commits. Meanwhile the log stays as it is, and each commit
-// stores how many keys are done. After a crash, Load derives the same order of keys, and the undo continues.
+// So a rollback (an *undo* in this class) proceeds key by key, over any number of commits. Meanwhile the log
+// stays unchanged, and each commit stores how many keys are done. After a crash, Load derives the same order
+// of keys, and the rollback continues.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_UNDO_LOG_H_
@@ -32,20 +35,22 @@
 
 namespace lamppost::kv {
 
-// The node that has served in place of a former primary, the *writer*.
+// Describes the node that has served in place of a former primary. The former primary is called the *writer*.
 struct Successor {
-  bool has_witness = false;         // It serves by the grant of a witness, and not of its timer.
-  bool knows_writer = true;         // It has ever had data of the writer's node.
-  bool has_confirmed = false;       // It is the incarnation that has confirmed the writer's writes.
-  bool has_partial_writes = false;  // It has some of them from an interrupted catch-up.
+  bool has_witness = false;         // A witness, not the successor's own timer, granted its claim.
+  bool knows_writer = true;         // The successor has received data from the writer's node at some time.
+  bool has_confirmed = false;       // The successor's current incarnation was the writer's in-sync replica.
+  bool has_partial_writes = false;  // An interrupted catch-up left it with some of the writer's writes.
 };
 
-// Whether the writer's logged writes that the successor lacks are taken back. Otherwise they merge.
+// Whether the writer may roll back the writes in its undo log that the successor lacks. If not, these writes
+// are kept and replicated to the successor instead.
 //
-// A witness grants a claim only to a node that has all acknowledged writes, and no part of a transaction,
-// unless an operator forces it. A timer grants it to any node. Suppose that the writer has crashed with
-// acknowledged writes still in its log, and that the successor has started from a backup. An undo would lose
-// those writes. With partial writes, half of a transaction would stay.
+// A witness grants a claim only to a node that has all acknowledged writes and no partial transaction, unless
+// an operator forces a failover. Without a witness, a node's timer grants the claim whatever data it has, so
+// a rollback is unsafe in two cases. If the writer crashed with acknowledged writes still in its log, and the
+// successor started from a backup, a rollback would lose those writes. And if the successor has partial
+// writes, a rollback on the writer would leave half of a transaction on the successor.
 inline bool IsUndoSafe(const Successor& node) {
   return node.has_witness ? node.knows_writer : node.has_confirmed && !node.has_partial_writes;
 }
@@ -54,20 +59,21 @@ class UndoLog {
  public:
   enum EntryKind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2, kOutcome = 3 };
 
-  // How to take back the writes of one key.
+  // How to roll back the writes of one key.
   struct Step {
     std::string key;
     std::optional<Version> before;  // Unset: the key had no version.
-    std::vector<Version> received;  // From peers since then. They must be merged again.
+    // Versions that have arrived from peers since `before`. The rollback must apply them again.
+    std::vector<Version> received;
   };
 
-  // For a damaged store: returns the keys that an undo of the writes above the counter would change, each
-  // with its earlier record, which is empty if it had none. records: those under kUndoKeyPrefix, by their
-  // keys. Some may be missing or damaged.
+  // For reading a corrupt store: returns the keys that a rollback of the writes above `counter` would change,
+  // each with its previous record, which is empty if the key had none. `records` are the store's records
+  // under kUndoKeyPrefix, by key. Some of them may be missing or corrupt.
   static std::map<std::string, std::string> EarlierRecords(const std::map<std::string, std::string>& records,
                                                            uint64_t counter);
 
-  // DATA_LOSS: a record is damaged.
+  // DATA_LOSS: a record is corrupt.
   absl::Status Load(const StoreReader& store);
 
   bool empty() const { return keys_.empty(); }
@@ -79,46 +85,52 @@ class UndoLog {
   // The counter of the latest write that Confirm has forgotten, or 0.
   uint64_t forgotten_counter() const { return forgotten_counter_; }
 
-  // Call one of these before each change of a key. `before`: its record, or empty if it has none. The other
-  // two do nothing during an undo, or unless the log contains the key. REQUIRES: the counters of writes do
-  // not fall.
+  // Call AddWrite, AddFinalWrite or AddReceived before each change of a key. The last two do nothing during a
+  // rollback, or if the log does not contain the key.
+  //
+  // AddWrite logs an unconfirmed write. `before` is the key's previous record, or empty if it had none.
+  // REQUIRES: counters never decrease from one call to the next.
   void AddWrite(const std::string& key, uint64_t counter, absl::string_view before);
-  // A write that is acknowledged at once. The earlier writes of the key can no longer be undone.
+  // Logs a write that is acknowledged immediately. The earlier writes of the key can then no longer be rolled
+  // back.
   void AddFinalWrite(const std::string& key);
   void AddReceived(const std::string& key, const Version& version);
-  // An event that stores only the outcome of a request id. It counts as an unconfirmed write without a step.
+  // Logs an event that stores only the outcome of a request id. It counts as an unconfirmed write, but has no
+  // key to restore.
   void AddOutcome(uint64_t counter);
 
-  // Forgets the writes up to this counter, or only the records that have no later one. No effect during an
-  // undo.
+  // Forgets the writes up to this counter. Works on whole commits, so a commit that also has a later write
+  // stays in the log. Has no effect during a rollback.
   void Confirm(uint64_t counter);
 
-  // Begins to take back the writes above the counter, and returns the number of their clients' keys. The end
-  // of the undo confirms all other writes. No effect after DATA_LOSS. REQUIRES: !IsUndoing().
+  // Begins to roll back the writes above `counter`, and returns the number of affected client keys. When the
+  // rollback ends, all other writes are treated as confirmed. Has no effect if it fails with DATA_LOSS.
+  // REQUIRES: !IsUndoing().
   absl::StatusOr<size_t> BeginUndo(const StoreReader& store, uint64_t counter,
                                    absl::FunctionRef<void(size_t bytes)> on_read);
   bool IsUndoing() const { return undo_.has_value(); }
-  // Returns the next step, which the present commit must carry out. The steps of elements follow those of
-  // all headers. DATA_LOSS: this step is damaged, and is skipped. REQUIRES: IsUndoing().
+  // Returns the next step of the rollback, which the current commit must carry out. Collection headers and
+  // other keys are rolled back before any element. Fails with DATA_LOSS if the step is corrupt, and skips
+  // that step. REQUIRES: IsUndoing().
   absl::StatusOr<Step> TakeStep(const StoreReader& store, const Dictionary& dictionary);
 
   // Returns the keys of the next steps. They are valid until TakeStep. REQUIRES: IsUndoing().
   std::vector<absl::string_view> NextKeys(size_t keys_max) const;
 
-  // Adds the changes since the last call.
+  // Adds the log's changes since the last call to the batch.
   void WriteTo(WriteBatch* batch);
 
  private:
-  // The records of one commit, or a single one from before a restart.
+  // The log records of one commit. After a restart, each loaded record has an entry of its own.
   struct Records {
-    uint64_t number = 0;   // Of the first one.
-    uint64_t counter = 0;  // Of the latest write in these records or earlier ones.
+    uint64_t number = 0;   // The number of the first record.
+    uint64_t counter = 0;  // The counter of the latest write in these records or earlier ones.
     uint64_t count = 1;
-    std::vector<KeyHash> keys = {};  // Of their writes.
+    std::vector<KeyHash> keys = {};  // The keys that these records have written.
     uint64_t first_counter = UINT64_MAX;
   };
 
-  // Where the log has a version.
+  // The location of a version within a log record.
   struct Extent {
     uint64_t record = 0;
     size_t offset = 0;
@@ -132,7 +144,7 @@ class UndoLog {
   };
   struct Undo {
     uint64_t counter = 0;
-    std::deque<PlannedStep> steps = {};  // The remaining ones; never empty.
+    std::deque<PlannedStep> steps = {};  // The remaining steps; never empty.
     uint64_t taken = 0;
   };
 
@@ -151,16 +163,17 @@ class UndoLog {
 
   std::deque<Records> stored_;
   Records staged_;
-  std::vector<std::string> staged_bytes_;  // Of each record.
-  KeySequence record_keys_;                // These two belong to the last of them.
+  std::vector<std::string> staged_bytes_;  // The bytes of each staged record.
+  KeySequence record_keys_;  // This field and the next: encoder state for the last staged record.
   uint64_t record_counter_ = 0;
   std::vector<uint64_t> removed_;
   uint64_t forgotten_counter_ = 0;
   // The number of each key's writes in the log. Only for lookups; the order is never used.
   absl::flat_hash_map<KeyHash, size_t> keys_;
   std::optional<Undo> undo_;
-  std::string stored_progress_;                                  // The value of kUndoingKey. Empty: none.
-  std::optional<std::pair<uint64_t, std::string>> read_record_;  // The latest one, until the commit.
+  std::string stored_progress_;  // The value of kUndoingKey. Empty: none.
+  // Caches the record read last, until the commit.
+  std::optional<std::pair<uint64_t, std::string>> read_record_;
 };
 
 }  // namespace lamppost::kv

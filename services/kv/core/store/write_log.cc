@@ -12,7 +12,7 @@ namespace {
 
 // Counted for each segment besides its entries, so that the limit also bounds the list of segments in memory.
 constexpr uint64_t kSegmentOverheadBytes = 64;
-// A segment ends at this size, because each search reads whole segments.
+// A segment ends at this size, because a search reads each segment as a whole.
 constexpr size_t kSegmentBytes = size_t{240} << 10;
 
 }  // namespace
@@ -67,7 +67,8 @@ absl::Status WriteLog::Load(const StoreReader& store) {
 void WriteLog::Add(OriginNumber origin, uint64_t counter, absl::string_view key) {
   std::vector<NewSegment>& segments = staged_[origin].segments;
   if (segments.empty() || segments.back().entries.size() >= kSegmentBytes) {
-    if (segments.size() * kSegmentBytes > bytes_max_) return Omit(origin, counter);  // It would not stay.
+    // The staged segments already exceed the log's limit, so WriteTo would trim the log at once.
+    if (segments.size() * kSegmentBytes > bytes_max_) return Omit(origin, counter);
     if (!segments.empty()) segments.back().entries.shrink_to_fit();
     segments.emplace_back();
   }

@@ -1,11 +1,11 @@
 // The log of recent writes: the timestamp and the key of each stored version, but not its value. It tells a
 // catch-up or a watch which keys have changed.
 //
-// A commit adds one *segment* for each origin whose versions it stores, or several if it is large. Nothing
-// changes a segment, so it also names versions that have since been replaced. Beyond a size limit, the oldest
+// A commit adds one *segment* for each origin whose versions it stores, or several if it is large. Segments
+// are immutable, so they also list versions that have since been replaced. Beyond a size limit, the oldest
 // segments are removed.
 //
-// The invariant: the log names every stored version that DataState::log_start does not cover.
+// The invariant: the log lists every stored version that DataState::log_start does not cover.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_WRITE_LOG_H_
@@ -34,7 +34,7 @@ struct SegmentKey {
   uint64_t sequence = 0;      // Rises with each segment of the log.
 };
 std::string EncodeSegmentKey(const SegmentKey& key);
-// DATA_LOSS (DATA_CORRUPT) for both if the bytes are invalid.
+// Both functions fail with DATA_LOSS (DATA_CORRUPT) if the bytes are invalid.
 absl::StatusOr<SegmentKey> DecodeSegmentKey(absl::string_view bytes);
 absl::Status ReadSegment(absl::string_view bytes,
                          absl::FunctionRef<void(uint64_t counter, absl::string_view key)> visit);
@@ -44,11 +44,11 @@ class WriteLog {
   // `state` must outlive the log, which raises its log_start.
   WriteLog(uint64_t bytes_max, DataState* state) : bytes_max_(bytes_max), state_(state) {}
 
-  // Finds the stored segments. DATA_LOSS if one is damaged.
+  // Finds the stored segments. DATA_LOSS if one is corrupt.
   absl::Status Load(const StoreReader& store);
 
-  // Call one of these two for each version that the next batch stores. Omit is faster, but the log then no
-  // longer serves readers that lack this version.
+  // Call Add or Omit for each version that the next batch stores. Omit is faster, but raises log_start, so a
+  // reader that needs this version has to scan the store instead of the log.
   void Add(OriginNumber origin, uint64_t counter, absl::string_view key);
   void Omit(OriginNumber origin, uint64_t counter);
   // Puts the new segments into the batch, and removes old ones. The batch must also store the state.
@@ -75,7 +75,7 @@ class WriteLog {
   const uint64_t bytes_max_;
   DataState* const state_;
   std::map<OriginNumber, Staged> staged_;
-  std::deque<Segment> segments_;  // The stored ones, the oldest first.
+  std::deque<Segment> segments_;  // The stored segments, oldest first.
   uint64_t bytes_ = 0;            // The sum over segments_.
   uint64_t next_sequence_ = 0;
 };

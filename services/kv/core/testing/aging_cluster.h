@@ -1,4 +1,5 @@
-// For tests: three connected replicators that lose their disks, so that the cluster collects incarnations.
+// For tests: three connected replicators that repeatedly lose their disks, so that the cluster accumulates
+// incarnations.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_AGING_CLUSTER_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_AGING_CLUSTER_H_
 

@@ -78,7 +78,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   Advance(replicator(index).StartDelayMs(WallMs(index) * 1000));
   node.raw->Start({.now_us = [this] { return now_ms_ * 1000; }});
   Run(index, [](Replicator*) {});  // The first group reserves counters.
-  // If the other nodes have not noticed the end of the previous process yet, they do so now.
+  // If the other nodes have not yet noticed that the previous process exited, they do so now.
   for (NodeIndex other = 0; other < nodes_.size(); ++other) Disconnect(index, other);
   Connect();
   return absl::OkStatus();

@@ -1,8 +1,8 @@
 // For tests: a whole cluster of replicators in one thread, with stores in memory and a simulated clock.
 //
-// Nothing happens by itself. Messages stay on the wire until the test delivers, drops or repeats them, and
-// the time only changes with Advance. Each input forms a group of its own, unless the test combines several.
-// The same calls always have the same effects.
+// Nothing happens automatically. Messages stay on the wire until the test delivers, drops or repeats them,
+// and the time only changes with Advance. Each input is committed in a group of its own (store/table.h),
+// unless the test combines several. The cluster is deterministic.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_CLUSTER_H_
@@ -35,7 +35,7 @@ struct NodeSpec {
   std::string node_id;
   std::string cluster = "test";
   std::vector<std::string> peers;
-  Shape shape = Shape::kCluster;  // A pair has no Failover here, unless the test opens one.
+  Shape shape = Shape::kCluster;  // Even with kPair, no Failover runs unless the test creates one.
   ProtocolVersion protocol = kProtocolVersion;
 };
 
@@ -54,7 +54,8 @@ struct Tuning {
   uint64_t live_gather_bytes = 128u << 10;
   size_t requests_max = 1000;
   size_t ledger_entries_max = 10000;
-  // Every commit is fsynced. With kInterval, a node reports that only from its next group on.
+  // The simulated disk fsyncs every commit. With kInterval, a node reports the data as durable only from its
+  // next group on.
   Durability durability = Durability::kInterval;
   size_t held_replies_max = 10000;
   uint64_t tombstone_retention_ms = 0;
@@ -63,8 +64,8 @@ struct Tuning {
   uint64_t wall_ms = 0;  // The wall clocks at the time 0, in milliseconds since 1970.
 };
 
-// A message or an answer in flight. `link`: the link on which it was sent. An answer uses the link of its
-// message.
+// A Sync message or its answer in flight. `link` is the link on which it was sent. An answer uses the link of
+// its message.
 struct Packet {
   NodeIndex from = 0;
   NodeIndex to = 0;
@@ -109,7 +110,7 @@ class Observer {
 
 class Cluster {
  public:
-  // A full wire loses new packets.
+  // New packets are lost while this many are in flight.
   static constexpr size_t kWirePacketsMax = 5000;
 
   // All nodes are down at first. `observer` must outlive the cluster.
@@ -119,7 +120,7 @@ class Cluster {
   const NodeSpec& spec(NodeIndex node) const { return nodes_[node].spec; }
   NodeIndex Find(const std::string& address) const;  // The address must exist.
 
-  // Time. A node only notices an advance with its next group.
+  // Time. A node notices that the time has advanced only when it runs its next group.
   uint64_t now_ms() const { return now_ms_; }
   void Advance(uint64_t ms) { now_ms_ += ms; }
   // A node's wall clock in milliseconds since 1970, and how far it is ahead of the true time.
@@ -136,7 +137,7 @@ class Cluster {
   uint64_t counter(NodeIndex node) const { return nodes_[node].replicator->clock()->now(); }
   absl::Status Start(NodeIndex node);
   void Crash(NodeIndex node, Notice notice);
-  // Shuts the node down in an orderly way, so that it gives reserved but unused counters back.
+  // Shuts the node down cleanly, so that it releases its reserved but unused clock counters.
   void Stop(NodeIndex node);
 
   // Disks. A disk may be exchanged only while its node is down.
@@ -171,18 +172,18 @@ class Cluster {
   bool IsCut(NodeIndex from, NodeIndex to) const {
     return FaultOf(from, to).cut || IsPaused(from) || IsPaused(to);
   }
-  // A paused node is cut off from all others.
+  // A paused node is partitioned from all others.
   void Pause(NodeIndex node) { paused_.insert(node); }
   void Resume(NodeIndex node) { paused_.erase(node); }
   bool IsPaused(NodeIndex node) const { return paused_.count(node) > 0; }
-  // Ends the fault, also for delayed packets in flight.
+  // Removes the fault in this direction. Packets in flight lose their extra delay, too.
   void Mend(NodeIndex from, NodeIndex to);
-  // Ends all faults and pauses.
+  // Removes all faults, and resumes all paused nodes.
   void MendAll();
   // Breaks the links between two nodes, in both directions.
   void Disconnect(NodeIndex a, NodeIndex b);
-  // Opens the missing links between nodes that are up and not cut off from each other. Closes the links to
-  // nodes that are no longer members.
+  // Opens the missing links between nodes that are up and not partitioned from each other. Closes the links
+  // to nodes that are no longer members.
   void Connect();
   // Returns the node that opened a link, even if the link is gone.
   NodeIndex OpenerOf(LinkId link) const { return opener_.at(link); }
@@ -195,7 +196,7 @@ class Cluster {
     NodeSpec spec;
     std::unique_ptr<MemoryStorage> disk;
     std::unique_ptr<RawNode> raw;      // Null: down. Destroyed before the disk.
-    Replicator* replicator = nullptr;  // Its part.
+    Replicator* replicator = nullptr;  // Owned by `raw`.
     ClockKind clock = ClockKind::kLogical;
     EvictionOptions eviction = {};
     int64_t wall_offset_ms = 0;
@@ -218,7 +219,7 @@ class Cluster {
   std::map<std::pair<NodeIndex, NodeIndex>, LinkFault> faults_;
   std::set<NodeIndex> paused_;
   std::map<std::pair<NodeIndex, NodeIndex>, LinkId> links_;  // By opener and destination.
-  std::map<LinkId, NodeIndex> opener_;                       // Also of links that are gone.
+  std::map<LinkId, NodeIndex> opener_;                       // Includes links that are closed.
   LinkId next_link_ = 1;
 };
 

@@ -1,5 +1,5 @@
-// For tests: damage that no checksum detects. A version is lost together with its index entries and its part
-// of the content hash, so that only a comparison with other nodes reveals the loss.
+// For tests: simulates corruption that no checksum detects. A version is lost together with its index entries
+// and its part of the content hash, so that only a comparison with other nodes reveals the loss.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_LOSE_VERSION_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_LOSE_VERSION_H_
 

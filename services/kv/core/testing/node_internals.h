@@ -1,4 +1,4 @@
-// For tests that step the Replicator of a RawNode by hand, past the node's decisions.
+// For tests that drive the Replicator of a RawNode directly, bypassing the RawNode's logic.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_NODE_INTERNALS_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_NODE_INTERNALS_H_
 

@@ -28,12 +28,12 @@ inline std::optional<Value> ValuePutBy(const Operation& operation) {
   return put == nullptr ? std::nullopt : std::make_optional(put->value);
 }
 
-// Returns never if the operation asks for no expiry.
+// Returns the expiry that the operation asks for, or "never" if it asks for none.
 inline Expiry ExpiryAskedBy(const Operation& operation) {
   return operation.RequestedExpiry().value_or(ExpiryChange()).to;
 }
 
-// Gives the action an expiry as the fields of a request do. A Delete ignores it.
+// Sets the action's expiry as the expiry fields of a gRPC request would. A Delete ignores it.
 inline void AskForExpiry(Expiry expiry, bool if_no_expiry, Action* action) {
   if (auto* put = std::get_if<action::Put>(action)) put->expiry = expiry;
   if (auto* expire = std::get_if<action::Expire>(action)) expire->expiry = {expiry, if_no_expiry};
@@ -42,7 +42,8 @@ inline void AskForExpiry(Expiry expiry, bool if_no_expiry, Action* action) {
   if (auto* fields = std::get_if<action::ChangeFields>(action)) fields->expiry = change;
 }
 
-// Lets the proposal run as a SET of the Redis port. REQUIRES: its only operation is a Put of a string.
+// Makes the proposal run like a Redis SET, so that it can be a renewal. REQUIRES: its only operation is a Put
+// of a string.
 inline void RunAsSet(Proposal* proposal) {
   proposal->transact = [operation = proposal->operations.front()](Transaction* transaction) {
     const auto& put = std::get<action::Put>(operation.action);

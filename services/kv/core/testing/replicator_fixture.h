@@ -62,7 +62,7 @@ class ReplicatorTest : public ::testing::Test {
     Settle();
   }
 
-  // Lets A learn this ReplicatorOptions::memory_bytes_max from an answer of B.
+  // Makes B report this ReplicatorOptions::memory_bytes_max to A.
   void ReportMemoryOfB(uint64_t bytes) {
     cluster_.Advance(250);
     cluster_.RunUntilIdle(0);

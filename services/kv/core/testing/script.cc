@@ -162,7 +162,7 @@ void ApplyOptions(const std::vector<std::string>& words, size_t first, Proposal*
 std::string Script::Play(const std::string& text) {
   std::string output;
   std::string result;
-  bool has_error = false;  // In the present block, which may lack its dashes.
+  bool has_error = false;  // In the current block, which may lack its line of dashes.
   bool in_expectation = false;
   for (absl::string_view line : absl::StrSplit(absl::StripSuffix(text, "\n"), '\n')) {
     if (line.empty()) in_expectation = false;
@@ -607,8 +607,8 @@ void Script::Handle(const std::string& verb, std::deque<Packet>* packets, size_t
   }
 }
 
-// Lets the time pass, and delivers each packet when it is due. Ends early after a packet for which is_last
-// holds.
+// Advances the time to end_ms, and delivers each packet when it is due. Stops early after a packet for which
+// is_last returns true.
 void Script::RunUntil(uint64_t end_ms, const std::function<bool(const Packet&)>& is_last) {
   detail_ = Detail::kEssential;
   std::deque<Packet>& wire = cluster().wire();

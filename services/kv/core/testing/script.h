@@ -21,8 +21,8 @@ class Script : public Observer {
  public:
   // Runs all blocks of a file. Returns the file with the actual output.
   std::string Play(const std::string& text);
-  // Runs one command and returns its output. INVALID_ARGUMENT if the command is malformed or does not suit
-  // the state of its node; nothing has changed then.
+  // Runs one command and returns its output. Fails with INVALID_ARGUMENT, and changes nothing, if the command
+  // is malformed or not possible in the node's current state.
   absl::StatusOr<std::string> Run(const std::string& line);
 
   void OnCommitted(NodeIndex node, const Output& output, CrashPoint crash) override;
@@ -33,7 +33,7 @@ class Script : public Observer {
 
   // Switches a deliberate bug on. Returns false if this program does not contain it.
   virtual bool SwitchBugOn(const std::string& name) { return false; }
-  // Called after each command that has used the cluster, without a prefix such as "quietly".
+  // Called after each command that has used the cluster. `words` excludes prefixes such as "quietly".
   virtual void OnCommand(const Words& words) {}
   // Called when a node answers `get`. `version`: null if the node has none.
   virtual void OnRead(NodeIndex node, const std::string& key, const Version* version) {}

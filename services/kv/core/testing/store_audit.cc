@@ -50,7 +50,7 @@ std::string Compare(const StoreReader& store, Space space, std::set<std::string>
   return expected.empty() ? "" : absl::StrCat("the ", name, " lacks a version");
 }
 
-// Checks that a list names each tombstone, and that all lists together have `listed` keys.
+// Checks that each tombstone is in a TombstoneList, and that all lists together have `listed` keys.
 std::string CompareTombstones(const StoreReader& store, const std::map<std::string, Version>& versions,
                               uint64_t listed) {
   std::set<std::string> named;
@@ -87,7 +87,7 @@ std::string CompareLog(const StoreReader& store, const Dictionary& dictionary,
 
 using Elements = std::map<std::string, Version>;  // By name.
 
-// Returns the cutoff of the key's header if that has this kind.
+// Returns the cutoff of the key's header, or nothing unless the key has a header of this kind.
 std::optional<Cutoff> CutoffOfHeader(const std::map<std::string, Version>& versions, const std::string& key,
                                      Value::Kind kind) {
   const auto header = versions.find(key);
@@ -235,7 +235,7 @@ uint64_t LiveBytesAt(const StoreReader& store, const std::map<std::string, Versi
   return bytes;
 }
 
-// Compares them before all expiries, and after them.
+// Compares the stored key counts with a recount, once before any value has expired, and once after all have.
 std::string AuditKeyCounts(const StoreReader& store, const std::map<std::string, Version>& versions) {
   KeyCounts kept = KeyCounts::Read(store).value();
   KeyCounts counted = KeyCounts::Recount(store).value();

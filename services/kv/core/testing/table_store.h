@@ -48,7 +48,7 @@ struct TableStore {
   Table table;
 };
 
-// Adds to `*count` for each entry of one space that an ascending scan reaches.
+// Increments `*count` for each entry of the given space that an ascending scan reaches.
 class CountingReader : public StoreReader {
  public:
   // `store` and `count` must outlive the reader.

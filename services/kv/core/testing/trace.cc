@@ -167,9 +167,10 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
                                        CrashPoint crash, Detail detail) {
   const NodeSpec& spec = cluster.spec(node);
   std::vector<std::string> lines;
-  for (const std::string& note : output.notes) lines.push_back(absl::StrCat(spec.address, " notes: ", note));
-  for (const std::string& text : output.warnings)
-    lines.push_back(absl::StrCat(spec.address, " warns: ", text));
+  for (const LogEvent& event : output.log) {
+    const char* const verb = event.level == LogEvent::Level::kWarning ? " warns: " : " notes: ";
+    lines.push_back(absl::StrCat(spec.address, verb, event.Text()));
+  }
   if (!output.damage.ok())
     lines.push_back(absl::StrCat(spec.address, " is damaged: ", output.damage.message()));
   RecordDecoder decoder(&cluster.replicator(node).data_state().dictionary);

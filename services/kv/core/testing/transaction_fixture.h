@@ -46,7 +46,7 @@ class TransactionTest : public ReplicatorTest {
     EXPECT_TRUE(reader.status().ok()) << reader.status();
   }
 
-  // For a string, a map or a set.
+  // Returns the committed value of a string, a map or a set as text.
   std::string Shown(NodeIndex node, const std::string& key) {
     std::string shown = "absent";
     Read(node, [&](Transaction* reader) {

@@ -18,16 +18,17 @@
 namespace lamppost::kv {
 namespace {
 
-// The first byte of encoded amendments: a flag, and which parts follow.
+// Flags in the first byte of encoded amendments. All but the first say that an optional part follows.
 constexpr uint8_t kBaseHasValue = 0x01;
 constexpr uint8_t kHasIncrements = 0x02;
 constexpr uint8_t kHasCollection = 0x04;
 constexpr uint8_t kHasStream = 0x08;
 constexpr uint8_t kAmendmentFlags = 0x0f;
-// The optional last byte.
+// Flags in the optional last byte.
 constexpr uint8_t kIsTake = 0x01;
 constexpr uint8_t kHasOlderElements = 0x02;
-constexpr uint8_t kIsEviction = 0x04;  // The only mark without a collection.
+// The only flag of the last byte that a key without a collection can have.
+constexpr uint8_t kIsEviction = 0x04;
 
 void PutTimestamps(const std::set<Timestamp>& timestamps, std::string* out) {
   PutVarint(timestamps.size(), out);
@@ -81,21 +82,21 @@ Value SumOf(const Increments& increments) {
   return {Value::Kind::kText, absl::StrCat(ClampTo64Bits(increments.Sum()))};
 }
 
-// Returns the latest write of the value: its Put, or an increment or addition.
+// Returns the timestamp of the latest write of the value: its base, an increment or an addition.
 Timestamp LatestWrite(const Amendments& state) {
   Timestamp latest = std::max(state.cutoff.base, state.increments.folded_at);
   for (const auto& [origin, part] : state.increments.parts) latest = std::max(latest, {part.last, origin});
   return state.additions.empty() ? latest : std::max(latest, *state.additions.rbegin());
 }
 
-// Returns the amendments of a key whose value has ended.
+// Returns the amendments of a key that has no value, and keeps only this cutoff.
 Amendments WithoutValue(Cutoff cutoff) {
   Amendments amendments;
   amendments.cutoff = std::move(cutoff);
   return amendments;
 }
 
-// One of two concurrent versions.
+// One of the two concurrent versions in a merge. The functions below call it a "side".
 struct Sibling {
   explicit Sibling(const Version& of) : version(of), state(AmendmentsOf(of)), original(state) {
     if (of.value) kind = IsCollection(of.value->kind) ? of.value->kind : Value::Kind::kText;
@@ -113,19 +114,21 @@ struct Sibling {
              return Misses({part.second.last, part.first});
            });
   }
-  // Whether it has the value that the other version has created.
+  // Whether this version builds on the same value that `other` has, rather than on a value created anew.
   bool Continues(const Sibling& other) const {
     const Timestamp& created = other.original.created;
     return created == original.created || (version.Knew(created) && original.cutoff.IsLive(created));
   }
   bool IsEmptied() const { return version.IsHeader() && original.size == 0 && kind != Value::Kind::kStream; }
-  // Whether it has removed all elements of the other collection, and has created its own after this time.
+  // Whether both are collections, and this side removed all elements of `other` and then created its
+  // collection anew, after `time`.
   bool HasRefilledAfter(const Timestamp& time, const Sibling& other) const {
     return version.IsHeader() && other.version.IsHeader() && !original.has_older_elements &&
            !MissesAny(other.original.additions) &&
            std::max(time, *other.original.additions.rbegin()) < original.created;
   }
-  // Ends the value, and for a collection all elements that the version knew.
+  // Discards this side's value. For a collection, raises the cutoff over all elements that the version had
+  // seen.
   void Close() {
     if (version.IsHeader()) state.cutoff.Close(RaisedBy(version, {}));
     state = WithoutValue(std::move(state.cutoff));
@@ -133,21 +136,22 @@ struct Sibling {
   }
 
   const Version& version;
-  Amendments state;  // What it still brings to the merge.
+  Amendments state;  // What the version still contributes. The steps of the merge remove parts of it.
   const Amendments original;
-  std::optional<Value::Kind> kind;  // kText for every string. Unset: it brings no value.
+  std::optional<Value::Kind> kind;  // kText forevery string. Unset: the version contributes no value.
 };
 using Pairs = std::array<std::pair<const Sibling&, const Sibling&>, 2>;
 
-// Whether `other` has set an expiry that has not passed, and that `side` did not know.
+// Whether `other` has a change of the expiry that `side` had not seen, to a time that has not passed yet.
 bool Extends(const Sibling& other, const Sibling& side, uint64_t now_unix_ms) {
   return absl::c_any_of(other.original.expiries, [&](const auto& change) {
     return side.Misses(change.first) && (change.second == 0 || change.second > now_unix_ms);
   });
 }
 
-// Whether `side` has expired, and `other` goes on without it: it has writes that the side did not know and
-// that the side's base does not end, and has not extended the side's value.
+// Whether `side` has expired, and the merge must discard its value and keep only the value of `other`. This
+// requires that `other` has not expired, and has not extended the expiry of the same value. `other` must also
+// have writes that `side` had not seen, and that the base of `side` does not replace.
 bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
   if (!side.version.IsExpired(now_unix_ms) || !other.version.IsVisible(now_unix_ms)) return false;
   if (LatestWrite(other.original) < side.base()) return false;
@@ -155,21 +159,23 @@ bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_m
   return !(other.Continues(side) || side.Continues(other));
 }
 
-// Whether `side` has not expired, and brings writes that `other` did not know.
+// Whether `side` has not expired, and has writes that `other` had not seen, and that the base of `other` does
+// not replace.
 bool BringsLiveWrites(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
   return side.version.IsVisible(now_unix_ms) && other.base() <= LatestWrite(side.original) &&
          other.MissesContentOf(side);
 }
 
-// Whether `side` has removed an expired string that `other` has extended, with a wall clock that was set
-// back.
+// Whether `side` is the tombstone of an expired string whose expiry `other` has extended. That can happen if
+// the wall clock of the node that wrote `other` was set back.
 bool RemovedTooEarly(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
   return side.version.replaces_expired && other.kind == Value::Kind::kText &&
          side.original.created == other.original.created && Extends(other, side, now_unix_ms);
 }
 
-// Folded sums name no writes that a cutoff could end. They end if the other version has ended their value.
-// After an eviction, only the later creation of its counter shows that.
+// Drops the folded sums of `side` (see increments.h) if `other` has discarded the counter that they belong
+// to. The cutoff cannot decide this, because folded sums carry no timestamps of their increments. If `other`
+// evicted the counter and then created it again, the only evidence is that `other` has the later `created`.
 void DropEndedFolds(const Sibling& other, Sibling* side) {
   const bool is_continued = other.kind == Value::Kind::kText && other.Continues(*side) &&
                             other.original.created <= side->original.created;
@@ -179,12 +185,13 @@ void DropEndedFolds(const Sibling& other, Sibling* side) {
   side->state.increments.folded_at = {};
 }
 
-// Removes what a higher base replaces of a string. Returns whether that base has a value.
+// Removes from `lower`, the side with the lower base, what the base of `higher` replaces. Returns whether the
+// resulting base has a value. If `lower` is a string:
 //
-// | the higher base                | the string on the lower base                           |
-// | was known to the lower version | stays: its node had collected the tombstone of the key |
-// | has a value                    | ends                                                   |
-// | has none                       | keeps the parts that began after the higher base       |
+// | the higher base     | the string of `lower`                                   |
+// | was seen by `lower` | is kept: its writer had collected the key's tombstone   |
+// | has a value         | is discarded                                            |
+// | has no value        | keeps only the counter parts that began after that base |
 bool ApplyHigherBase(const Sibling& higher, Sibling* lower) {
   Amendments& state = lower->state;
   if (lower->base() == higher.base()) return higher.state.base_has_value && state.base_has_value;
@@ -203,7 +210,7 @@ bool ApplyHigherBase(const Sibling& higher, Sibling* lower) {
   return false;
 }
 
-// Returns the string that the two versions have together, if any. Sets joined->increments.
+// Returns the merged string or counter of the two versions, if one remains. Sets joined->increments.
 std::optional<Value> JoinStrings(const Sibling& a, const Sibling& b, Amendments* joined) {
   Increments& increments = joined->increments;
   increments = JoinIncrements({a.version, a.state.increments}, {b.version, b.state.increments});
@@ -222,10 +229,12 @@ bool HasLiveAddition(const Sibling& side, const Cutoff& cutoff) {
   return absl::c_any_of(side.state.additions, [&](const Timestamp& write) { return cutoff.IsLive(write); });
 }
 
-// Returns the type with the latest write. Ends all others, so that they do not return.
+// If the sides have different types, chooses the type with the latest write, and returns its value. Raises
+// the cutoff over the elements of the other types, so that they cannot reappear later.
 //
-// Suppose that A deletes a stream, and B later delivers one of its entries. B's additions have ended, but its
-// group elements are above the base. So a stream that has lost in this way needs to be ended, too.
+// Streams need an extra step. Suppose that A deletes a stream, and B later delivers one of its entries to a
+// consumer group. The deletion covers B's additions, but B's group elements are newer than the deletion. So
+// the cutoff must also be raised over a stream that has no live addition left.
 std::optional<Value> ChooseValue(std::optional<Value> string, const Pairs& pairs, Amendments* joined) {
   std::optional<Value> value = std::move(string);
   Timestamp latest = value ? LatestWrite(*joined) : Timestamp();
@@ -249,8 +258,9 @@ std::optional<Value> ChooseValue(std::optional<Value> string, const Pairs& pairs
   return value;
 }
 
-// Adds the state of a side that has the type of the result. A write in a register stays unless the other
-// version knew it and has replaced it. The expiry of a collection ends with its last element.
+// Adds the expiries, renewals, additions and stream counters of `side` to `joined`. An expiry, renewal or
+// addition is kept unless `other` had seen it and has replaced it. A collection loses its expiry when its
+// last element is removed. REQUIRES: `side` has the type of the result.
 void JoinRegisters(const Sibling& side, const Sibling& other, Amendments* joined) {
   const Amendments& state = side.state;
   const Cutoff& cutoff = joined->cutoff;
@@ -282,7 +292,8 @@ void JoinRegisters(const Sibling& side, const Sibling& other, Amendments* joined
             std::max(stream.entries_added, state.stream.entries_added)};
 }
 
-// Whether the result has a Put, an increment or an element of the side. REQUIRES: it has the side's type.
+// Whether the result keeps a Put, an increment or an element of `side`. REQUIRES: the result has the type of
+// `side`.
 bool Survives(const Sibling& side, const Amendments& joined) {
   if (side.version.IsHeader()) return HasLiveAddition(side, joined.cutoff) && !side.IsEmptied();
   const Increments& own = side.state.increments;
@@ -303,14 +314,14 @@ std::map<Timestamp, uint64_t> ExpiriesOfSurvivors(const Pairs& pairs, Value::Kin
   return expiries;
 }
 
-// Whether the result lacks a write of `side` that `other` did not know.
+// Whether the merge discards a write of `side` that `other` had not seen:
 //
-// | unknown write of the side | is lost if                                                       |
-// | a Put or Delete           | the result has another base, or a collection hides the Put       |
-// | an increment              | the result lacks its part                                        |
-// | a renewal                 | the result has another value                                     |
-// | a change of the expiry    | the value has ended at the other node, but not by a higher base  |
-// | an addition               | the result has ended elements of the side, which may include it  |
+// | the write of `side`    | is lost if                                                                  |
+// | a Put or Delete        | the result has another base, or a collection replaces the Put               |
+// | an increment           | the result lacks the counter part with that increment                       |
+// | a renewal              | the result has another value                                                |
+// | a change of the expiry | the other node has discarded the value, but not by a higher base            |
+// | an addition            | the result's cutoff covers elements of `side`, perhaps the added ones       |
 bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<Value>& value,
                  const Amendments& joined) {
   const Amendments& state = side.original;
@@ -448,7 +459,7 @@ Amendments AmendmentsOf(const Version& version) {
   return amendments;
 }
 
-// The last byte spares the removal of an expired value the decoding.
+// Checks the last byte first, so that most tombstones of expired values need not be decoded.
 bool IsEviction(const Version& version) {
   return version.replaces_expired && version.amendments.ends_with(kIsEviction) &&
          AmendmentsOf(version).is_eviction;
@@ -478,23 +489,26 @@ Version LatestContent(Version version) {
 }
 
 absl::Status ElementsMayFollow(absl::string_view key) {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
-                            absl::StrCat("this node has received only a part of key ", Printable(key),
-                                         "; retry, or delete the key"),
-                            250);
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kFilling,
+      absl::StrCat("this node has received only part of key ", Printable(key), "; retry, or delete the key"),
+      250);
 }
 
-// A write of content to a key without a value starts with no expiry, and with this cutoff:
+// If the key has no value, an increment or a change of a collection starts without an expiry. Its cutoff
+// depends on the key's current version:
 //
-// | the key's version                        | cutoff                                                      |
-// | none                                     | all that a collected tombstone may have ended               |
-// | a tombstone                              | the same                                                    |
-// | an empty collection of the same kind     | the same, so that concurrent elements of a busy queue stay  |
-// | expired, or empty and of another kind    | also all writes that this node knows                        |
+// | the key's version                     | the new cutoff                                                |
+// | none                                  | covers all writes that a collected tombstone may have deleted |
+// | a tombstone                           | is unchanged                                                  |
+// | an empty collection of the same kind  | is unchanged, so concurrent pushes to a busy queue survive    |
+// | expired, or empty and of another kind | also covers all writes that this node has seen                |
 //
-// The removal of an expired or empty collection closes as in the last row. A header from a third node can
-// know elements that have not arrived. Its collection only seems empty, so it does not give way to another
-// type.
+// The removal of an expired or empty collection raises the cutoff as in the last row.
+//
+// A header from one peer can arrive before elements that the header's writer had received from another peer.
+// The collection then only seems empty, so a write of another type fails with ElementsMayFollow instead of
+// replacing the collection.
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const AmendedKey& key) {
   const Version* const current = key.current;
   const auto* change = operation.As<action::ChangeCollection>();
@@ -567,12 +581,14 @@ bool MissesExpiryOf(const Version& version, const Version& other) {
          absl::c_any_of(state.expiries, [&](const auto& change) { return !other.Knew(change.first); });
 }
 
-// 1. A value that has expired ends, unless the other version has extended it or has expired, too.
-// 2. The higher base ends the earlier writes of the other version.
+// The merge has these steps:
+// 1. If only one value has expired, it is discarded, unless the other version has extended it.
+// 2. The higher base discards the earlier writes of the other version.
 // 3. Of the types that remain, the one with the latest write wins.
-// 4. The versions with that type join their expiries and their other registers.
-// 5. New writes do not inherit a past expiry. One can remain if a side has replaced the longer ones.
-// 6. If no change of the expiry remains although each surviving side has an expiry, these sides keep theirs.
+// 4. The versions of that type combine their expiries, renewals and additions.
+// 5. If the combined expiry has already passed, but one side brings new unexpired writes, the expiry is
+//    dropped. Step 4 can leave such an expiry, because it omits the longer expiries that a side has replaced.
+// 6. If no expiry remains although each surviving side had one, the result takes the expiries of these sides.
 action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t now_unix_ms,
                                    LossCallback on_loss) {
   Sibling first(a);
@@ -595,7 +611,8 @@ action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t 
 
   action::StoreMerge merged;
   merged.value = ChooseValue(JoinStrings(first, second, &joined), pairs, &joined);
-  // The loser of a type can have known, and so ended, all elements of the winner.
+  // ChooseValue cuts off all writes that the side with the losing type had seen. These writes can include all
+  // elements of the winning collection, which then has no value either.
   if (merged.value && IsCollection(merged.value->kind) && !HasLiveAddition(first, joined.cutoff) &&
       !HasLiveAddition(second, joined.cutoff))
     merged.value.reset();

@@ -1,10 +1,13 @@
-// Bases and their amendments: the rules of docs/internals/protocol.md for the version of a client's key.
+// Merges changes that build on a key's value, such as increments, which last-writer-wins would lose.
+// docs/internals/protocol.md explains the rules.
 //
-// A Put or Delete of a string is a base, and an ordinary version. An increment, a change of the expiry, the
-// header of a collection and the removal of an expired value are versions that also hold the base that they
-// amend and all of its amendments so far. Such a version accounts for every write that its causal context
-// covers. So it replaces the versions that its writer knew as usual, and only concurrent versions need
-// MergeAmendments.
+// A *base* is a Put or Delete of a string: it sets the key regardless of its previous value. An *amendment*
+// is a write that builds on the current base: an increment, a change of the expiry, a change of a
+// collection's header (element.h), or the removal of an expired value.
+//
+// The version of an amendment holds its base and all amendments of that base so far, so it reflects every
+// write that its causal context covers. Like any other version, it can therefore simply replace the versions
+// that it had seen (version.h), and only concurrent versions need MergeAmendments.
 //
 // Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_AMENDMENTS_H_
@@ -26,30 +29,37 @@
 
 namespace lamppost::kv {
 
-// A timestamp with the Lamport counter 0 stands for "none".
+// The decoded form of Version::amendments. A timestamp with the Lamport counter 0 stands for "none".
 struct Amendments {
-  Cutoff cutoff;                // Has the base. Strings and tombstones keep it for the elements that remain.
+  // Contains the timestamp of the base. Strings and tombstones have a cutoff, too, because elements of an
+  // earlier collection may still be stored under their key.
+  Cutoff cutoff;
   bool base_has_value = false;  // The base is a Put of a string, which has not expired.
-  Timestamp created;            // The write that has created the value, or the expired string.
-  // The changes of the expiry that no other change knew, as Version::expires_unix_ms by their timestamp. This
-  // is a multi-value register (Shapiro et al., see increments.h).
+  // The write that created the value. The tombstone of an expired string keeps the string's `created`.
+  Timestamp created;
+  // The latest changes of the expiry: maps the timestamp of each change to its Version::expires_unix_ms.
+  // There are several entries only if the changes were concurrent. This is a multi-value register (Shapiro et
+  // al., see increments.h).
   std::map<Timestamp, uint64_t> expiries;
 
-  // Of a string. Renewals are those that no other renewal knew. They merge as changes of the expiry, but the
-  // ledger and key events treat them as writes of the value.
+  // For a string: its latest renewals, several only if they were concurrent. A *renewal* is a Redis SET that
+  // repeats the value and keeps or extends the expiry. It merges as a change of the expiry, but the conflict
+  // ledger and key events treat it as a write of the value.
   std::set<Timestamp> renewals;
   Increments increments;
 
-  // Of a collection. Additions are the events with ChangeCollection::adds that no other one knew.
+  // For a collection: its latest additions, several only if they were concurrent. An *addition* is an event
+  // that creates the collection or writes elements to it (ChangeCollection::adds).
   std::set<Timestamp> additions;
-  uint64_t size = 0;                // As its writer saw it. Only for merges; each node counts for itself.
-  bool is_take = false;             // As in ChangeCollection, for the event of this version only.
-  bool has_older_elements = false;  // Live elements may precede `created`.
+  // The number of elements that the writer saw. Used only in merges; reads use the node's own count.
+  uint64_t size = 0;
+  bool is_take = false;             // ChangeCollection::is_take of the event that wrote this version.
+  bool has_older_elements = false;  // Some live elements may be older than `created`.
   StreamState stream;
 
-  bool is_eviction = false;  // Of a tombstone; see IsEviction.
+  bool is_eviction = false;  // For a tombstone: an eviction wrote it. See IsEviction.
 
-  // Returns the longest of `expiries`; 0: never.
+  // Returns the latest expiry time in `expiries`, or 0 if the value never expires.
   uint64_t ExpiresUnixMs() const;
 };
 
@@ -57,57 +67,64 @@ struct Amendments {
 std::string EncodeAmendments(const Amendments& amendments);
 // Returns nothing if the bytes are invalid, or name a write above counter_max.
 std::optional<Amendments> DecodeAmendments(absl::string_view bytes, uint64_t counter_max);
-// Whether Version::amendments fits the value, can be decoded, and names no later writes than the version. The
-// version may also be that of an element.
+// Whether Version::amendments can be decoded, matches the type of the value, and refers to no write that is
+// later than the version itself. Also accepts the version of an element.
 bool HasValidAmendments(const Version& version);
 // As HasValidAmendments, and whether the version can belong to this stored key.
 bool IsValidVersionOf(absl::string_view stored_key, const Version& version);
-// A Put or Delete is its own base.
+// Decodes Version::amendments. For a plain Put or Delete, returns a state whose base is that version.
 Amendments AmendmentsOf(const Version& version);
 
-// Whether the version is the tombstone of an eviction, or the merge of one. It merges like the tombstone of
-// an expired value, but clients see it like a deletion.
+// Whether the version is a tombstone that an eviction wrote, or that a merge derived from such a tombstone.
+// It merges like the tombstone of an expired value, but clients see it as a deletion.
 bool IsEviction(const Version& version);
-// Whether a node has written the valid version by itself, as the result of MergeAmendments. Also true for a
-// header whose event adds nothing.
+// Whether the version is the result of MergeAmendments, rather than a client's write. Also true for a
+// collection header whose event added no element. REQUIRES: the version is valid.
 bool IsMerge(const Version& version);
-// Returns the valid version as the latest Put, Delete, renewal, increment or addition in it, with the present
-// expiry. The result has the same timestamp however often the version was merged or its expiry changed.
+// Returns the version with the timestamp of the latest write of its content (a Put, Delete, renewal,
+// increment or addition), and with its current expiry. Writing a merged result or changing the expiry does
+// not alter that timestamp, so all nodes identify the content by the same timestamp. REQUIRES: the version is
+// valid.
 Version LatestContent(Version version);
 
-// What a node knows when it amends a key.
+// The state of a key and of the node at the time of an amendment.
 struct AmendedKey {
   const Version* current;  // Null only for an increment or a change of a collection.
-  bool has_value;          // It is neither deleted nor expired nor an empty collection.
+  bool has_value;          // The key is not deleted, not expired, and not an empty collection.
   uint64_t now_unix_ms;
   const VersionVector& version_vector;
   uint64_t stable_counter;     // Horizon::stable, or less.
-  uint64_t collected_counter;  // The highest counter of a key's tombstone that has been collected.
+  uint64_t collected_counter;  // The highest counter of any garbage-collected key tombstone.
 };
-// UNAVAILABLE (FILLING), for a write that would be lost because a part of its collection has not arrived.
+// Returns UNAVAILABLE (FILLING), the error for a write that would be lost because some elements of the key's
+// collection have not arrived at this node yet.
 absl::Status ElementsMayFollow(absl::string_view key);
-// Returns what an amendment starts from. Errors: ElementsMayFollow, and as for CheckIncrement.
+// Returns the state to which Amend will apply the operation. Fails with ElementsMayFollow, or as
+// CheckIncrement does.
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const AmendedKey& key);
-// Completes `version`, which already has its timestamp. amendments: the result of PrepareAmendment for the
-// same operation and current version.
+// Applies the operation to `amendments`, and fills in the value, expiry and amendments of `version`, which
+// must already have its timestamp. `amendments` is the result of PrepareAmendment for the same operation and
+// current version.
 void Amend(const Operation& operation, const Version* current, Amendments amendments, uint64_t now_unix_ms,
            Increments::IsFinished may_fold, Version* version);
 
-// Returns the version that stands for a key or element whose tombstone a node with this version vector has
-// collected. It has no base, and replaces the writes that the vector covers. Only for merging.
+// Returns a stand-in for a tombstone that a node with this version vector has garbage-collected, so that a
+// late write of the key or element can be merged with it. The stand-in has no base, and replaces the writes
+// that the vector covers. Use it only for merging.
 Version CollectedTombstone(const Origin& node, const VersionVector& version_vector);
 
-// Whether `other` has the same base as `version`, but did not know one of its changes of the expiry. The
-// value may then have expired too early for the writer of `other`.
+// Whether both versions have the same base, and `version` has a change of the expiry that `other` had not
+// seen. The writer of `other` may then have treated the value as expired too early.
 bool MissesExpiryOf(const Version& version, const Version& other);
 
-// Merges two concurrent versions of a client's key. Commutative. Returns the write that stores the result;
-// its causal context must cover both versions. Calls on_loss if a version loses writes that the other did not
-// know; for a collection, if it may. REQUIRES: HasValidAmendments for both.
+// Merges two concurrent versions of a client's key. Commutative. Returns the write that stores the result,
+// whose causal context must cover both versions. Calls on_loss(winner, loser) if the merge discards writes of
+// one version that the other version had not seen. For a collection, it calls on_loss if the merge may
+// discard such writes. REQUIRES: HasValidAmendments for both.
 action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t now_unix_ms,
                                    LossCallback on_loss);
 
-// Returns the integer of the key or field that the version may have incremented.
+// If the version may be the result of an increment (of a key or a field), returns its value as an integer.
 std::optional<int64_t> SumAfter(const Version& version);
 
 }  // namespace lamppost::kv

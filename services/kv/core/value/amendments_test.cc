@@ -77,7 +77,7 @@ TEST_F(IncrementsTest, ConcurrentFoldsOfDifferentPartsCountEachIncrementOnce) {
   const Version at_a = Incremented(&common, {3, a2_}, 100, a1_);
   const Version merged = Merged(at_a, Incremented(&common, {4, b2_}, 1000, b1_), {5, b2_});
   EXPECT_EQ(merged.value->bytes, "1111");
-  // A has continued with its own fold, which the merge has undone.
+  // A has incremented again on top of its own fold, which the first merge has undone.
   EXPECT_EQ(Merged(merged, Incremented(&at_a, {6, a2_}, 10000), {7, a2_}).value->bytes, "11111");
 }
 

@@ -20,7 +20,7 @@ std::optional<Hash128> ContentHash::PartOf(absl::string_view key, const Version&
                  version.expires_unix_ms, version.value->bytes, version.amendments});
 }
 
-// Hashes each text where it is, and then the list of all hashes and numbers.
+// Hashes each string separately, which avoids copying it, and then hashes these hashes with the numbers.
 Hash128 ContentHash::PartOf(const Fields& fields) {
   const auto hash_of = [](absl::string_view text) { return XXH3_128bits(text.data(), text.size()); };
   const XXH128_hash_t key = hash_of(fields.key);

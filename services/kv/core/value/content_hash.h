@@ -37,11 +37,11 @@ class ContentHash {
  public:
   static constexpr int kBuckets = 64;
 
-  // The bucket of a stored key. A collection and its elements share one.
+  // The bucket of a stored key. A collection and its elements are in the same bucket.
   static int BucketOf(absl::string_view key);
-  // The contribution of a key with this version; nothing for a tombstone.
+  // Returns the version's *part*: the hash that it adds to its bucket. A tombstone has no part.
   static std::optional<Hash128> PartOf(absl::string_view key, const Version& version);
-  // The same for the fields of a version with a value.
+  // The fields that PartOf hashes, for callers that have no decoded Version.
   struct Fields {
     absl::string_view key;
     uint64_t counter;

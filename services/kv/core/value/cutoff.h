@@ -1,7 +1,8 @@
-// The part of a key's history that no longer counts.
+// The *cutoff* of a key says which of its past writes have been deleted wholesale. A write that the cutoff
+// covers is *dead* (the cutoff has *ended* it), and any other write is *live*.
 //
-// The header of a collection deletes all of its elements at once by raising its cutoff. The elements stay in
-// the store until a sweep drops them.
+// The header of a collection deletes all of its elements in one write by raising its cutoff. The dead
+// elements stay in the store until a background sweep drops them (store/collections.h).
 //
 // A plain value; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_CUTOFF_H_
@@ -18,27 +19,28 @@ namespace lamppost::kv {
 
 // A timestamp with the Lamport counter 0 stands for "none".
 struct Cutoff {
-  Timestamp base;  // The latest Put or Delete of the key. It has deleted all lower writes.
-  // The writes that have expired or lost to another type. The counter keeps the vector short.
-  uint64_t closed_counter = 0;  // All writes up to this counter.
-  VersionVector closed;         // Has no entry that the other two fields imply.
+  Timestamp base;  // The latest Put or Delete of the key. All writes with lower timestamps are dead.
+  // The next two fields cover the *closed* writes, which are dead because their value expired or lost to
+  // another type. `closed_counter` exists only to keep `closed` short.
+  uint64_t closed_counter = 0;  // All writes up to this counter are closed, whatever their origin.
+  VersionVector closed;         // Further closed writes. Omits entries that the other two fields imply.
 
   // If a write is not live, neither is any earlier write of its origin.
   bool IsLive(const Timestamp& write) const {
     return base <= write && write.counter > closed_counter && !closed.Covers(write);
   }
-  // Whether no write up to this counter is live, whatever its origin.
+  // Whether all writes up to this counter are dead, whatever their origin.
   bool EndsAllUpTo(uint64_t counter) const { return counter < base.counter || counter <= closed_counter; }
 
-  // Ends the writes that the vector covers, and all writes up to the counter.
+  // Marks as dead the writes that the vector covers, and all writes up to the counter.
   void Close(const VersionVector& writes, uint64_t counter = 0);
-  // Ends all writes that the other cutoff ends.
+  // Marks as dead all writes that are dead under `other`.
   void Join(const Cutoff& other);
 
   friend bool operator==(const Cutoff&, const Cutoff&) = default;
 };
 
-// Parts of records.
+// Append the encoding of a timestamp or cutoff to a record.
 void PutTimestampOrNone(const Timestamp& timestamp, std::string* out);
 void PutCutoff(const Cutoff& cutoff, std::string* out);
 

@@ -18,7 +18,7 @@ std::string Escaped(absl::string_view prefix, absl::string_view name) {
   constexpr absl::string_view kDigits = "0123456789ABCDEF";
   const auto may_be_escaped = [](unsigned char byte) { return byte == '\0' || byte == '%' || byte >= 0x80; };
   std::string stored(prefix);
-  // A growing string would need almost twice its size in memory.
+  // Reserve the maximum size at once. Growing the string step by step could take almost twice the memory.
   stored.reserve(prefix.size() + name.size() +
                  2 * static_cast<size_t>(absl::c_count_if(name, may_be_escaped)));
   while (!name.empty()) {

@@ -29,9 +29,10 @@ std::optional<int> PrefixedDatabase(absl::string_view stored_key);
 
 // The result passes CheckKey unless it is too long.
 std::string StoredKey(int database, absl::string_view name);
-// The inverse of StoredKey. Returns nothing for a key with a prefix that StoredKey would spell differently.
+// The inverse of StoredKey. Returns nothing if the key has a database prefix, but StoredKey cannot have
+// produced it.
 std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key);
-// The same without the name.
+// As ParseStoredKey, but returns only the database.
 std::optional<int> DatabaseOf(absl::string_view stored_key);
 
 // The Redis port keeps its scripts under a key that ParseStoredKey rejects, so that no Redis client sees it.
@@ -40,7 +41,7 @@ inline constexpr char kScriptsKey[] = "@db0/scripts";
 // Names of fields and members are text, too. A name that is not UTF-8, or that begins with "@bytes/", is
 // stored as "@bytes/" and the name with the same escapes.
 std::string StoredField(absl::string_view name);
-// The inverse of StoredField. Returns a name that StoredField would spell differently as it is.
+// The inverse of StoredField. A name that StoredField cannot have produced is returned unchanged.
 std::string ParseStoredField(absl::string_view stored_field);
 
 }  // namespace lamppost::kv

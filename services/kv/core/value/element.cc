@@ -24,11 +24,11 @@ enum class Exponent { kNever, kIfShorter };
 // Returns the shortest text that reads back as the same number. REQUIRES: it is not NaN.
 std::string ShortestText(double number, Exponent exponent) {
 #ifdef __cpp_lib_to_chars
-  char digits[400];  // Enough for every double without an exponent.
+  char digits[400];  // Enough forevery double without an exponent.
   return {digits, exponent == Exponent::kNever
                       ? std::to_chars(digits, std::end(digits), number, std::chars_format::fixed).ptr
                       : std::to_chars(digits, std::end(digits), number).ptr};
-#else  // The playground's standard library converts only integers.
+#else  // The standard library of the browser playground has std::to_chars only for integers.
   const auto shortest = [number](const absl::FormatSpec<int, double>& format) {
     for (int precision = 0;; ++precision) {
       const std::string text = absl::StrFormat(format, precision, number);
@@ -41,8 +41,9 @@ std::string ShortestText(double number, Exponent exponent) {
 #endif
 }
 
-// The first byte of an encoded ElementState. That of a header's amendments is lower.
-constexpr uint8_t kElementWithoutValue = 0x10;  // One more for a text, and two more for data.
+// The first byte of an encoded ElementState. Encoded Amendments begin with a lower byte, which tells them
+// apart.
+constexpr uint8_t kElementWithoutValue = 0x10;  // Plus 1 if the value is text, or plus 2 if it is data.
 
 constexpr size_t kListStepBytes = 21;  // Sign (1), counter (8), origin (8), ordinal (4).
 
@@ -84,7 +85,7 @@ std::optional<ElementState> DecodeElementState(const Version& version) {
   return decoder.IsValid() ? std::make_optional(std::move(state)) : std::nullopt;
 }
 
-// Returns whether the state has changed.
+// Removes the writes that are dead under the cutoff. Returns whether the state has changed.
 bool DropEnded(const Cutoff& cutoff, ElementState* state) {
   const bool drops_value = state->value && !cutoff.IsLive(state->put);
   if (drops_value) state->value.reset();
@@ -98,12 +99,13 @@ std::optional<double> NumberOf(const Value& value) {
   return is_number ? std::make_optional(number) : std::nullopt;
 }
 
-// A value that is no number hides the runs.
+// If the put value is not a number, concurrent increments cannot be added to it, and reads ignore them.
 bool HidesRuns(const ElementState& state) {
   return state.value && !NumberOf(*state.value);
 }
 
-// Adds in the order of the origins, so that all nodes round alike. A sum stops at the end of its range.
+// Returns the put value plus all increments. Adds them in the order of their origins, so that floating-point
+// rounding is the same on all nodes. A sum that overflows is clamped.
 std::optional<Value> ValueOf(const ElementState& state) {
   if (state.runs.empty() || HidesRuns(state)) return state.value;
   Delta sum;
@@ -120,7 +122,8 @@ std::optional<Value> ValueOf(const ElementState& state) {
   return Value{Value::Kind::kText, ShortestText(std::isnan(total) ? 0 : total, Exponent::kNever)};
 }
 
-// Whether the side has no trace of a write that it knew, because it has collected the removal of that write.
+// Whether `version` had seen `write`, but `state` has neither that write nor a later put or removal. If so,
+// the writer of `version` had removed the element, and garbage-collected the tombstone.
 bool HasForgotten(const Version& version, const ElementState& state, const Timestamp& write) {
   return state.put < write && version.Knew(write);
 }
@@ -145,7 +148,8 @@ absl::string_view OwnerOf(absl::string_view stored_key) {
   return IsElementKey(stored_key) ? stored_key.substr(1, stored_key.find('\0') - 1) : stored_key;
 }
 
-// The start of the node id orders events with the same counter, and the hash tells all origins apart.
+// Encodes the origin in 8 bytes: the first 4 bytes of the node id order events with the same counter, and 4
+// bytes of a hash distinguish the remaining origins.
 ListNames::ListNames(const Timestamp& event) {
   const std::string& node_id = event.origin.node_id;
   const std::string hash =
@@ -161,8 +165,9 @@ std::string ListNames::Step(bool is_left) {
   return step;
 }
 
-// A new right step sorts behind all paths with the same parent, and a new left step directly behind its
-// parent.
+// A new right step sorts after all existing paths with the same parent, and a new left step sorts directly
+// after its parent. So try a right step below each prefix of `previous`, shortest first, and otherwise append
+// a left step to `previous`.
 std::string ListNames::Between(absl::string_view previous, absl::string_view next) {
   const std::string right = Last();
   for (size_t parent = kListStepBytes; parent <= previous.size(); parent += kListStepBytes) {
@@ -230,7 +235,8 @@ ElementState ElementStateOf(const Version& version) {
   return DecodeElementState(version).value_or(ElementState());
 }
 
-// Prefers the value that the writer has told its client, because a sum of floats depends on their order.
+// Unless the cutoff ends some of the writes, returns the stored value instead of computing the sum again. The
+// client was told that value, and a floating-point sum depends on the order of its terms.
 std::optional<Value> ShownValue(const Version& version, const Cutoff& cutoff) {
   if (version.amendments.empty()) return cutoff.IsLive(version.timestamp) ? version.value : std::nullopt;
   ElementState state = ElementStateOf(version);
@@ -243,7 +249,9 @@ std::optional<Version> LiveContent(const Version& version, const Cutoff& cutoff)
   if (!content.value) return std::nullopt;
   ElementState state = ElementStateOf(version);
   DropEnded(cutoff, &state);
-  if (!state.value) state.put = {};  // Otherwise it would end that value in a merge with an earlier content.
+  // Clear the timestamp of a put that has no value. If this result is merged with an earlier result of this
+  // function, such a put would act as a removal, and delete the earlier result's value.
+  if (!state.value) state.put = {};
   content.timestamp = state.put;
   for (const auto& [origin, run] : state.runs)
     content.timestamp = std::max(content.timestamp, {run.last, origin});
@@ -255,7 +263,8 @@ void AmendElement(const action::IncrementElement& increment, const Version* curr
                   Version* version) {
   ElementState state = current == nullptr ? ElementState() : ElementStateOf(*current);
   DropEnded(cutoff, &state);
-  // An element can arrive before its header, so that the client has not seen it.
+  // The element may have live writes although the client saw no value, because an element can arrive before
+  // its header. The client's result then lacks those writes, so the value is computed from the state.
   const bool is_unseen = !increment.existed && !state.Writes().empty();
   const auto& [counter, origin] = version->timestamp;
   ElementState::Run& run = state.runs.try_emplace(origin, ElementState::Run{counter, 0, {}}).first->second;
@@ -265,7 +274,8 @@ void AmendElement(const action::IncrementElement& increment, const Version* curr
   version->amendments = EncodeElementState(state);
 }
 
-// Keeps the higher put, and the later run of each origin unless it began before that put.
+// Keeps the later put or removal. For each origin, keeps the more recent run, unless the run began before
+// that put or removal.
 action::StoreMerge MergeElements(const Version& a, const Version& b, LossCallback on_loss) {
   const ElementState of_a = ElementStateOf(a);
   const ElementState of_b = ElementStateOf(b);
@@ -295,7 +305,9 @@ action::StoreMerge MergeElements(const Version& a, const Version& b, LossCallbac
     }
     if (loses) on_loss(other_version, version);
   }
-  // The higher version stays if it already has the result, unless it only stands for a collected tombstone.
+  // If the version with the higher timestamp already equals the result, return its content unchanged, so that
+  // no new version is needed. Skip this shortcut for a CollectedTombstone, which is only a stand-in for a
+  // stored version.
   const Version& higher = a.timestamp < b.timestamp ? b : a;
   const bool is_element = higher.amendments.empty() || HasValidElementState(higher);
   if (is_element && merged.amendments == EncodeElementState(&higher == &a ? of_a : of_b))

@@ -1,8 +1,9 @@
 // The elements of collections: maps, sets, lists, sorted sets and streams.
 //
-// The version of a client's key is the collection's *header* (amendments.h). Each element is an ordinary
-// version under a key of its own, and a removal is a tombstone. An element counts if the header has its kind,
-// and the header's cutoff leaves it live.
+// The version stored under the client's key is the collection's *header* (amendments.h). Each element is an
+// ordinary version under a key of its own, and its removal leaves a tombstone. An element belongs to the
+// collection if the header has the same kind, and the element's write is live under the header's cutoff
+// (cutoff.h).
 //
 // | kind       | name of an element  | its value                      |
 // | map        | the field           | text or data                   |
@@ -38,22 +39,25 @@ inline bool IsElementKey(absl::string_view stored_key) {
 }
 
 struct ElementKey {
-  absl::string_view key;  // The client's key. It has no NUL, which ends it in the stored form.
+  // The client's key. It contains no NUL, because a NUL terminates it in the stored form.
+  absl::string_view key;
   Value::Kind kind = Value::Kind::kMap;
   absl::string_view name;
 };
 std::string EncodeElementKey(const ElementKey& element);
-// The result points into the stored key. Returns nothing unless that comes from EncodeElementKey.
+// Splits a stored key that EncodeElementKey produced, and returns nothing for any other key. The result
+// points into `stored_key`.
 std::optional<ElementKey> ParseElementKey(absl::string_view stored_key);
 // Returns the client's key for the stored key of an element, and any other key as it is.
 absl::string_view OwnerOf(absl::string_view stored_key);
 
-// Names the elements that one event adds to lists. A list is in the order of its names, so pushes of all
-// nodes merge in the order of their timestamps.
+// Names the elements that one event adds to lists. A list is in the order of its names, so the pushes of all
+// nodes are ordered by their timestamps.
 //
-// A name is a path in a tree, as in Logoot (S. Weiss et al., ICDCS 2009). Each step is the event's timestamp
-// and an ordinal, with a sign: later steps sort further to the left or right than all earlier ones. A push
-// has one step.
+// A name is a path in a tree, as in the Logoot CRDT (S. Weiss et al., ICDCS 2009). Each step of the path
+// consists of a direction (left or right), the event's timestamp and an ordinal. A later step sorts further
+// to the left or right than all earlier ones. A push creates a name with one step; only insertions create
+// longer ones.
 class ListNames {
  public:
   explicit ListNames(const Timestamp& event);
@@ -62,7 +66,7 @@ class ListNames {
   std::string Last() { return Step(/*is_left=*/false); }
   // Returns a short name between those of two neighbours.
   std::string Between(absl::string_view previous, absl::string_view next);
-  // Returns how many steps the event of a name had taken before the last step of that name.
+  // Returns the ordinal in the name's last step: the number of steps that its event had generated before.
   static uint32_t OrdinalOf(absl::string_view name);
 
  private:
@@ -81,45 +85,49 @@ std::optional<absl::uint128> ParseStreamIdText(absl::string_view text);
 
 // The shortest text that gives the same number again, such as "1.5", "1e+30" or "-inf".
 std::string ScoreText(double score);
-// Returns 0 for a text that is no number. Never returns NaN or -0.
+// Parses a score. Returns 0 if the text is not a number. Never returns NaN or -0.
 double ScoreOf(absl::string_view text);
 
-// The writes of an element that count: its highest put or removal, and the increments that began after it.
-// This is a join-semilattice, so it merges in any order with the same result.
+// The effective writes of an element: its latest put or removal, and the increments that began after it. This
+// is a join-semilattice, so merging in any order gives the same result.
 struct ElementState {
-  // The increments of one origin.
+  // The increments of this element by one origin, which merge as a unit.
   struct Run {
     uint64_t first = 0;  // The Lamport counters of its first and its latest increment.
     uint64_t last = 0;
     Delta sum;
   };
 
-  Timestamp put;               // None: the element has only been incremented.
-  std::optional<Value> value;  // Of the put. Unset: it was a removal, or has ended.
+  Timestamp put;  // The latest put or removal. Its counter is 0 if the element has only been incremented.
+  // The value of that put. Unset after a removal, or if the cutoff has ended the put.
+  std::optional<Value> value;
   std::map<Origin, Run> runs;
 
-  // Returns the timestamps by which a cutoff judges the value and the runs. A run is judged by its first
-  // increment. The timestamp of the version does not matter, because a merge renews it.
+  // Returns the timestamps to check against a cutoff: that of the put, if it has a value, and that of the
+  // first increment of each run. The timestamp of the version itself is unsuitable, because a merged result
+  // is written under a new timestamp, which could make dead writes look live.
   std::vector<Timestamp> Writes() const;
 };
 
-// Whether Version::amendments comes from an element, can be decoded, and names no later writes.
+// Whether Version::amendments is a valid encoded ElementState that refers to no write later than the version.
 bool HasValidElementState(const Version& version);
-// A Put or Delete is its own state.
+// Decodes the state of an element. For a plain Put or Delete, returns a state with only that write.
 ElementState ElementStateOf(const Version& version);
 // Returns what reads show of an element, or nothing if it has no live write.
 std::optional<Value> ShownValue(const Version& version, const Cutoff& cutoff);
 
-// Returns the live writes of an element as a version without a context, or nothing if there are none. It has
-// the timestamp of the latest put or increment, however often the element was merged.
+// Returns the live writes of an element as a version without a causal context, or nothing if there are none.
+// The result has the timestamp of the latest put or increment, even if merged results were written later.
 std::optional<Version> LiveContent(const Version& version, const Cutoff& cutoff);
 
-// Completes `version`, which already has its timestamp. current: the element's version, or null.
+// Applies the increment, and fills in the value and amendments of `version`, which must already have its
+// timestamp. `current` is the element's current version, or null.
 void AmendElement(const action::IncrementElement& increment, const Version* current, const Cutoff& cutoff,
                   Version* version);
 
-// Merges two concurrent versions of an element. Commutative. Calls on_loss if a version loses a value or
-// increments that the other did not know. One of them may be a CollectedTombstone.
+// Merges two concurrent versions of an element. Commutative. Calls on_loss(winner, loser) if the merge
+// discards a value or increments of one version that the other version had not seen. One version may be a
+// CollectedTombstone.
 action::StoreMerge MergeElements(const Version& a, const Version& b, LossCallback on_loss);
 
 }  // namespace lamppost::kv

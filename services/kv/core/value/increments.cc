@@ -18,15 +18,16 @@ namespace {
 constexpr int64_t kIntegerMin = std::numeric_limits<int64_t>::min();
 constexpr int64_t kIntegerMax = std::numeric_limits<int64_t>::max();
 
-// Whether the side has replaced or folded a part of another one: it knew the first increment of the part,
-// but has no part of that origin, or only one that began later.
+// Whether `side` has replaced or folded this part of the other version: `side` had seen the part's first
+// increment, but has no part of that origin, or only a part that began later.
 bool HasRemoved(VersionedIncrements side, const Origin& origin, const Increments::Part& part) {
   const auto own = side.state.parts.find(origin);
   const bool lacks_part = own == side.state.parts.end() || own->second.first > part.first;
   return lacks_part && side.version.Knew({part.first, origin});
 }
 
-// Whether the side knew the fold, but has neither that fold nor a later one. It has then started again.
+// Whether `side` had seen the fold at `folded_at`, but has neither that fold nor a later one. If so, the
+// counter of `side` was reset after that fold.
 bool HasRemovedFold(VersionedIncrements side, const Timestamp& folded_at) {
   return side.state.folded_at < folded_at && side.version.Knew(folded_at);
 }
@@ -95,7 +96,7 @@ absl::Status CheckIncrement(const std::string& place, const Value* value, const 
                             int64_t delta) {
   if (value != nullptr && IsCollection(value->kind)) return WrongType(place, value->kind, "an integer");
   if (value != nullptr && !state.start && !state.Any()) {
-    // Shows only what looks like a number, because the caller may lack the right to read.
+    // Quote the value only if it looks like a number, because the caller may not have permission to read it.
     const std::string& bytes = value->bytes;
     const bool is_shown = bytes.size() <= 24 && bytes.find_first_not_of("+-0123456789. \r\n") == bytes.npos;
     return MakeError(
@@ -114,26 +115,27 @@ absl::Status CheckIncrement(const std::string& place, const Value* value, const 
                                 "; put a new value to start again"));
 }
 
-// Looks at each side (`one`) from the other. Its folded sums:
+// The loop handles each side, `one`, in turn. What happens to the folded sums of `one`:
 //
 // | the other side                       | the folded sums of `one`                   |
 // | has a later fold                     | are dropped; the other's sums include them |
-// | knew this fold and has removed it    | are dropped                                |
+// | had seen this fold, and removed it   | are dropped                                |
 // | has the same fold, or no folded sums | are kept                                   |
 // | has an earlier fold                  | are kept, and the other's fold is undone   |
 //
-// Each of its parts:
+// What happens to each part of `one`:
 //
 // | the other side                          | the part of `one`                             |
-// | did not know the part                   | is kept                                       |
+// | had not seen the part                   | is kept                                       |
 // | has the part, too                       | is kept if it has the later last increment    |
-// | has removed it, and its fold is undone  | is kept, because no folded sum counts it now  |
+// | has removed it by a fold that is undone | is kept, because no folded sum counts it now  |
 // | has removed it otherwise                | is dropped                                    |
 //
 // Undoing the earlier of two concurrent folds loses nothing:
-// 1. The earlier fold needed an answer from every member that it has the folded increments.
-// 2. That answer precedes the later fold, which would otherwise have the lower timestamp.
-// 3. So the later version has these increments, in its parts or in its own folded sums.
+// 1. Before the earlier fold, every member confirmed that it had the folded increments.
+// 2. The writer of the later fold confirmed before it folded. Otherwise its fold would have happened before
+//    the earlier fold, and would have the lower timestamp.
+// 3. So the version with the later fold has these increments, in its parts or in its own folded sums.
 Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b) {
   Increments joined;
   joined.start = std::max(a.state.start, b.state.start);

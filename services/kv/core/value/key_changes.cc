@@ -30,14 +30,17 @@ void AppendKeyEvents(const Version* before, const Version* after, uint64_t now_u
     if (had_value) add(is_expiry ? Kind::kExpired : Kind::kDeleted);
     return;
   }
-  // Compares the contents, because a catch-up skips replaced versions, and a merge may change nothing.
+  // Derive the events from the contents of the two versions, because `after` need not be the result of a
+  // single write: a catch-up skips replaced versions, and a version that stores a merged result may have the
+  // same content as `before`.
   const Amendments amendments = AmendmentsOf(*after);
   const auto is_new = [&](const Timestamp& write) { return had_value && !before->Knew(write); };
   const bool is_put = after->amendments.empty() || absl::c_any_of(amendments.renewals, is_new);
   const bool is_new_value =
       is_put || !had_value || before->value != after->value || (had_expired && is_new(amendments.created));
   const bool is_new_key = !had_value || (had_expired && is_new_value);
-  // The removal of the last element counts as a deletion, so the expiry of the header does not matter.
+  // Removing the last element is reported as a deletion, so report no creation or expiry for an empty
+  // collection.
   const bool is_emptied =
       after->IsHeader() && amendments.size == 0 && after->value->kind != Value::Kind::kStream;
   if (had_value && is_new_key) add(Kind::kExpired);

@@ -1,6 +1,7 @@
-// What has happened to the clients' keys at this node, whichever node has written them.
+// The changes to clients' keys on this node, whether they were written here or received from a peer.
 //
-// The table announces each change once, when it stages it. One list serves all who wait for a change:
+// Table reports each change once, when it stages the change. One list serves all features that wait for
+// changes:
 //
 // | the field       | is for                                                  |
 // | is_written      | replies that are held until the write is confirmed      |
@@ -9,7 +10,8 @@
 // | has_grown       | blocked commands, such as BLPOP                         |
 // | events          | keyspace notifications                                  |
 //
-// Unlike a ChangeFeed, the list is not stored, and lasts only for one group. Pure; not thread-safe.
+// Unlike a ChangeFeed, the list is not stored, and covers only one group: the inputs that share a commit.
+// Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_KEY_CHANGES_H_
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_KEY_CHANGES_H_
 
@@ -34,13 +36,13 @@ struct KeyEvent {
     kDeleted,
     kExpired,
     kEvicted,
-    kElementsAdded,  // Or changed.
+    kElementsAdded,  // Also used when elements are changed.
     kElementsRemoved
   };
   enum class Position : uint8_t { kInside, kFirst, kLast };
 
   Kind kind = Kind::kPut;
-  // For the events of elements.
+  // For kElementsAdded and kElementsRemoved: the kind of the collection.
   Value::Kind collection = Value::Kind::kText;
   Position position = Position::kInside;  // Only in a list.
 
@@ -50,21 +52,21 @@ struct KeyEvent {
 // Consecutive changes of one key and of its elements.
 struct KeyChange {
   std::string key;
-  // It has a new version, or a write of it has stored a request id without one.
+  // The key has a new version, or a write to the key had no effect but stored its request id.
   bool is_written = false;
-  // It has changed, with or without a new version. The removal of an expired value does not count, nor does
-  // an Operation::is_rewrite.
+  // The key's content has changed, with or without a new version. The removal of an expired value does not
+  // count, nor does a write with Operation::is_rewrite.
   bool is_modified = false;
-  // It is a list, sorted set or stream that shows new elements. Also set if a stream has lost a consumer
-  // group, whose readers must stop waiting.
+  // The key is a list, sorted set or stream that has gained visible elements. Also set if a stream has lost a
+  // consumer group, whose blocked readers must stop waiting.
   bool has_grown = false;
-  // The expiry of a value that was removed or replaced after that time. 0: there was none.
+  // If an already expired value was removed or replaced: its expiry time. Otherwise 0.
   uint64_t expired_unix_ms = 0;
   // Empty unless KeyChanges::has_events.
   std::vector<KeyEvent> events = {};
 };
 
-// The changes of one group, in order. A key can have several entries.
+// The changes of one commit, in order. A key can have several entries.
 class KeyChanges {
  public:
   // Events cost further reads, so they are collected only on request.
@@ -73,10 +75,10 @@ class KeyChanges {
 
   // Returns the entry for a new change of this client's key. Valid until the next call.
   KeyChange& Of(absl::string_view key);
-  // Returns the number of entries. Later changes get entries of their own.
+  // Returns the number of entries so far, and ensures that later changes get new entries.
   size_t Seal() { return sealed_ = changes_.size(); }
   absl::Span<KeyChange> From(size_t first) { return absl::MakeSpan(changes_).subspan(first); }
-  // Ends the group.
+  // Returns all entries, and clears the list for the next commit.
   std::vector<KeyChange> Take();
 
  private:
@@ -85,9 +87,9 @@ class KeyChanges {
   bool has_events_ = false;
 };
 
-// Appends the events of replacing the version `before` by `after`. Either may be null; `before` must be null
-// for an empty collection. Deleting a key without a value is no event. The table reports the changes of
-// elements separately.
+// Appends the events that result from replacing the version `before` by `after`. Either may be null; `before`
+// must be null for an empty collection. Deleting a key without a value produces no event. Changes of elements
+// are reported separately, by Collections.
 void AppendKeyEvents(const Version* before, const Version* after, uint64_t now_unix_ms,
                      std::vector<KeyEvent>* events);
 

@@ -91,7 +91,7 @@ absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) 
 
 bool IsKeyTooLong(absl::string_view key) {
   if (key.size() <= kKeyBytesMax) return false;
-  if (key.size() > 4 * kKeyBytesMax) return true;  // An escaped byte takes three.
+  if (key.size() > 4 * kKeyBytesMax) return true;  // Too long even with escapes, which take 3 bytes each.
   const std::optional<DatabaseKey> parsed = ParseStoredKey(key);
   return !parsed || parsed->name.size() > kKeyBytesMax;
 }
@@ -166,20 +166,20 @@ absl::Status CheckOperations(const std::vector<Operation>& operations, const Lim
   return absl::OkStatus();
 }
 
-// The memory has two peaks. While the writer stages an event, each version is several objects. During the
-// commit, RocksDB has each record twice: in its batch and in its memtable. A key is also part of the records
-// of the log, the undo log and the indexes. A tombstone is in fewer indexes than a value.
+// Memory use has two peaks. While the node stages an event, each version exists as several objects. During
+// the commit, RocksDB holds each record twice: in its write batch and in its memtable. The key also appears
+// in the write log, the undo log and the indexes. A tombstone is in fewer indexes than a value.
 //
-// The numbers are measured at a primary. tests/pair/large_events_test.py checks them.
+// The factors were measured on a primary. tests/pair/large_events_test.py checks them.
 uint64_t VersionMemoryBytes(uint64_t key_bytes, uint64_t value_bytes) {
   const uint64_t staged_bytes = 1200 + 3 * (key_bytes + value_bytes);
   const uint64_t committed_bytes = (value_bytes == 0 ? 11 : 15) * key_bytes + 5 * value_bytes;
   return std::max(staged_bytes, committed_bytes);
 }
 
-// The caches and the memtables take another quarter of the memory.
+// A command gets two thirds of the memory. The caches and the memtables take another quarter.
 uint64_t CommandBytesMax(uint64_t memory_bytes_max) {
-  // One message of a watch has a whole event, and protobuf allows it 2 GiB.
+  // Cap the limit, because a watch sends a whole event in one message, which protobuf limits to 2 GiB.
   constexpr uint64_t kBytesMax = uint64_t{8} << 30;
   return std::min(memory_bytes_max / 3 * 2, kBytesMax);
 }
@@ -187,7 +187,7 @@ uint64_t CommandBytesMax(uint64_t memory_bytes_max) {
 absl::Status CommandTooLarge(uint64_t bytes_max) {
   return InvalidInput(reasons::kBatchTooLarge,
                       absl::StrCat("the command needs more than the allowed ", bytes_max,
-                                   " bytes of memory and has no effect; raise --memory-bytes-max at all "
+                                   " bytes of memory and has no effect; raise --memory-bytes-max on all "
                                    "members, or split the command"));
 }
 

@@ -23,47 +23,50 @@ constexpr size_t kOperationsMax = 1000;
 
 struct Limits {
   size_t value_bytes_max = size_t{1} << 20;
-  // The size of all keys and values of one Write. A single value of value_bytes_max always fits.
+  // The maximum total size of the keys and values of one Write. A single value of value_bytes_max always
+  // fits.
   size_t batch_bytes_max = size_t{2} << 20;
   bool has_all_types = true;  // False in a cluster, which has no lists, sorted sets or streams.
 };
 
-// For an escaped key of a Redis client, kKeyBytesMax applies to the client's name; see databases.h.
+// Whether the key exceeds kKeyBytesMax. For an escaped Redis key (databases.h), the limit applies to the
+// unescaped name.
 bool IsKeyTooLong(absl::string_view key);
 // INVALID_ARGUMENT: KEY_EMPTY, KEY_TOO_LONG, KEY_NOT_UTF8, KEY_HAS_NUL.
 absl::Status CheckKey(absl::string_view key);
-// Whether the key belongs to the store itself. System keys begin with NUL, which client keys cannot contain.
-// They are stored, replicated, collected and repaired like all others, but clients neither see nor count
-// them.
+// Whether the key is a *system key*, which holds internal data such as the list of members. System keys begin
+// with NUL, which client keys cannot contain. They are stored, replicated, garbage-collected and repaired
+// like all other keys, but clients neither see nor count them.
 bool IsSystemKey(absl::string_view key);
-// Whether the stored key is neither a system key nor that of an element.
+// Whether the stored key is neither a system key nor the key of an element.
 bool IsClientKey(absl::string_view key);
 // Whether the stored key is a system key, kScriptsKey or one of its elements. No list, count, watch or ledger
 // entry shows such a key to a client.
 bool IsInternalKey(absl::string_view key);
-// For a key that a gRPC call names. INVALID_ARGUMENT: KEY_RESERVED for an internal key, or as for CheckKey.
+// Checks a key in a gRPC call. Fails with INVALID_ARGUMENT (KEY_RESERVED) for an internal key, or as CheckKey
+// does.
 absl::Status CheckPublicKey(absl::string_view key);
-// For entries from peers: a client key, the key of one of its elements, or a system key of a NUL and 1 to
-// kKeyBytesMax - 1 printable ASCII characters. KEY_INVALID, or errors as for CheckKey.
+// Checks a key received from a peer. It must be a client key, the key of an element, or a system key: a NUL
+// and 1 to kKeyBytesMax - 1 printable ASCII characters. Fails with KEY_INVALID, or as CheckKey does.
 absl::Status CheckStoredKey(absl::string_view key);
 // INVALID_ARGUMENT: VALUE_TOO_LARGE, VALUE_NOT_UTF8; for a map or set also FIELDS_MISSING and FIELD_INVALID.
 // bytes_max then applies to each field.
 absl::Status CheckValue(const Value& value, size_t bytes_max);
 // Checks the value, the fields or the element of an operation. Errors as for CheckValue.
 absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max);
-// Returns the size of that content.
+// Returns the size of the value, fields or element that the operation writes.
 size_t ContentBytesOf(const Operation& operation);
 // Checks the keys, the contents, the number of operations (BATCH_EMPTY, BATCH_TOO_LARGE), and that keys are
 // distinct (KEY_REPEATED).
 absl::Status CheckOperations(const std::vector<Operation>& operations, const Limits& limits);
 
-// Every node holds an event in memory until it has committed all of it. So the memory of a command, which
-// includes that of its event, is limited by the smallest member.
+// Every node holds all versions of an event (the writes of one command) in memory until it has committed
+// them. So the member with the least memory determines how much memory a command may use.
 //
 // Returns the estimated peak memory that one version of an event takes at any node. The key of an element
 // includes its name.
 uint64_t VersionMemoryBytes(uint64_t key_bytes, uint64_t value_bytes);
-// Returns the limit for a member with this --memory-bytes-max.
+// Returns how much memory one command may use on a member with this --memory-bytes-max.
 uint64_t CommandBytesMax(uint64_t memory_bytes_max);
 // INVALID_ARGUMENT (BATCH_TOO_LARGE), for a command that needs more memory than bytes_max.
 absl::Status CommandTooLarge(uint64_t bytes_max);
@@ -74,8 +77,9 @@ absl::Status CheckRequestId(absl::string_view id);
 absl::Status CheckNodeId(absl::string_view node_id);
 // 1 to 64 of the same characters (CLUSTER_INVALID).
 absl::Status CheckCluster(absl::string_view cluster);
-// Whether the incarnation can exist. New incarnations are one above the highest known one, so one that is far
-// above is forged or damaged. Adopting it would use up the remaining ones.
+// Whether this incarnation of the node can plausibly exist. A new incarnation number is one above the highest
+// known one, so a number far above that is forged or corrupt. Accepting such a number would leave the node
+// few or no numbers for its later incarnations.
 bool IsPlausible(const Origin& origin, const VersionVector& known);
 
 }  // namespace lamppost::kv

@@ -30,9 +30,9 @@ struct Field {
   friend bool operator==(const Field&, const Field&) = default;
 };
 
-// REQUIRES: the name is above those in `map_bytes`.
+// Appends a field to an encoded map. REQUIRES: its name sorts after all names in `map_bytes`.
 void AppendField(const Field& field, std::string* map_bytes);
-// Returns a map or set of fields in any order. Of several fields with one name, the last one counts.
+// Builds a map or set from fields in any order. Of several fields with the same name, the last one wins.
 Value MapOf(Value::Kind kind, std::vector<Field> fields);
 // Returns the fields in ascending order. Stops at malformed bytes.
 std::vector<Field> FieldsOf(absl::string_view map_bytes);
@@ -59,11 +59,11 @@ struct MapChange {
   std::vector<FieldChange> fields;       // Ascending and distinct.
 };
 
-// What a MapChange does to the value that its node shows.
+// The effect of a MapChange on the value that the executing node has.
 struct MapEffect {
   size_t added = 0;
   size_t removed = 0;
-  std::optional<int64_t> sum = {};  // The new value of its first field, if it increments that field.
+  std::optional<int64_t> sum = {};  // The new value of the change's first field, if the change increments it.
 };
 
 // Returns FAILED_PRECONDITION (WRONG_TYPE). wanted: such as "a map".

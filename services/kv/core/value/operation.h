@@ -18,16 +18,18 @@
 
 namespace lamppost::kv {
 
-// What a key must be at the answering node for an operation to apply. An expired value counts as absent.
+// A precondition of an operation, checked on the node that executes it. An expired value is treated as
+// absent.
 struct WriteCondition {
   enum class Kind : uint8_t { kNone, kAbsent, kPresent, kVersion, kValue };
   Kind kind = Kind::kNone;
-  // For kVersion. If the random half of its incarnation is 0, as in "17@A.1", that half is not compared.
+  // For kVersion: the expected version. If the random half of its incarnation is 0, as in a parsed "17@A.1",
+  // that half is not compared.
   Timestamp version = {};
   std::string bytes = {};  // For kValue: the key's text or data.
 };
 
-// When a value expires. The default is never, and so is a ttl or a time of 0.
+// When a value expires. The default value, a TTL of 0 and a time of 0 all mean never.
 class Expiry {
  public:
   Expiry() = default;
@@ -48,24 +50,25 @@ class Expiry {
   uint64_t unix_ms_ = 0;
 };
 
-// A new expiry for a value that keeps its base.
+// A change of only the expiry. Unlike a Put, it leaves the value's base (amendments.h) in place.
 struct ExpiryChange {
   Expiry to;
-  bool if_no_expiry = false;  // An existing expiry stays.
+  bool if_no_expiry = false;  // Apply the change only if the key has no expiry yet.
   bool is_renewal = false;    // The client has sent the same value again; see Transaction::PutOrRenew.
 };
-// For requests in which a missing expiry keeps the present one. Returns nothing if `to` is never.
+// Returns a change to `to`, or nothing if `to` is never. For requests in which an omitted expiry means "keep
+// the current one".
 std::optional<ExpiryChange> ChangeIfGiven(Expiry to, bool if_no_expiry = false);
 
 // An increment of an element.
 struct Delta {
   absl::int128 integer = 0;
-  std::optional<double> real = {};  // Counts in addition.
+  std::optional<double> real = {};  // A floating-point amount, which is added to `integer`.
 
   void Add(const Delta& other);
 };
 
-// The counters of a stream. Each merges to its maximum. Ids are as for StreamEntryName.
+// The counters of a stream. A merge takes the maximum of each. Ids are encoded as for StreamEntryName.
 struct StreamState {
   absl::uint128 last_id = 0;
   absl::uint128 max_deleted_id = 0;
@@ -77,19 +80,20 @@ struct StreamState {
 // The actions of an operation. amendments.h explains bases and amendments.
 namespace action {
 
-// The two bases.
+// The two actions that write a base: they replace whatever the key had.
 struct Delete {};
 struct Put {
   Value value;
   Expiry expiry = {};
 };
 
-// The amendments of clients.
+// The following actions come from clients, and build on the key's current value.
 struct Increment {
   int64_t delta = 0;
   std::optional<ExpiryChange> expiry = {};
 };
-// A Transaction turns it into the two actions below, as it does a Put of a map or set.
+// Changes fields of a map or set. A Transaction translates this action, like a Put of a map or set, into a
+// ChangeCollection and operations on the elements.
 struct ChangeFields {
   MapChange map;
   std::optional<ExpiryChange> expiry = {};
@@ -98,30 +102,30 @@ struct ChangeFields {
 // and IncrementElement.
 struct ChangeCollection {
   Value::Kind kind = Value::Kind::kMap;
-  bool is_base = false;  // It deletes the previous value.
-  bool adds = false;     // It creates the collection, or writes elements other than group elements.
-  uint64_t size = 0;     // Afterwards, as Collection::size.
+  bool is_base = false;  // The collection replaces the key's previous value.
+  bool adds = false;     // The event creates the collection, or writes elements other than group elements.
+  uint64_t size = 0;     // Collection::size after the event.
   StreamState stream = {};
   std::optional<ExpiryChange> expiry = {};
-  bool is_take = false;  // Its removals stand for a deletion of the key; see Transaction::Delete.
+  bool is_take = false;  // The event deletes a list by removing each element; see Transaction::Delete.
 };
 struct IncrementElement {
   Delta delta;
-  Value result;          // As the client has been told.
-  bool existed = false;  // The result includes a previous value.
+  Value result;          // The new value, as reported to the client.
+  bool existed = false;  // The element had a value, which `result` includes.
 };
-// Has no effect on a key without a value. An expiry that has passed deletes the key.
+// Changes the expiry. Has no effect on a key without a value. An expiry in the past deletes the key.
 struct Expire {
   ExpiryChange expiry = {};
   bool returns_value = false;  // See WriteResult::value.
 };
 
-// Writes nothing. Only the operation's condition counts.
+// Writes nothing, and only checks the operation's condition.
 struct Check {};
 
-// The writes that a node makes by itself.
+// The following actions do not come from clients. The node generates them automatically.
 struct RemoveExpired {
-  bool is_eviction = false;  // The value need not have expired.
+  bool is_eviction = false;  // The value is evicted, and need not have expired.
 };
 // Stores the result of MergeAmendments or MergeElements. The fields are those of Version.
 struct StoreMerge {
@@ -153,11 +157,11 @@ struct Operation {
   bool AmendsContent() const {
     return Is<action::Increment, action::ChangeFields, action::ChangeCollection, action::IncrementElement>();
   }
-  // Whether a client's operation depends on the key's present version.
+  // Whether a client's operation depends on the key's current version.
   bool ReadsKey() const {
     return AmendsContent() || Is<action::Expire>() || condition.kind != WriteCondition::Kind::kNone;
   }
-  // Whether the outcome tells the client something about the key's value.
+  // Whether the operation's result tells the client something about the key's value.
   bool RevealsValue() const;
   // Returns the expiry that a client's operation asks for, if any. A Put always replaces the expiry.
   std::optional<ExpiryChange> RequestedExpiry() const;
@@ -165,12 +169,13 @@ struct Operation {
   std::string key;
   Action action;
   WriteCondition condition;
-  // It leaves the key as it is at this node, and is only written to win against concurrent writes. Examples
-  // are the deletion of an absent key, and the addition of a present member.
+  // The operation does not change the key on this node, and is written only so that it wins against
+  // concurrent writes. Examples are deleting an absent key, and adding a member that a set already has.
   bool is_rewrite = false;
 };
 
-// FAILED_PRECONDITION (CONDITION_FAILED). visible: the key's version if it has a value, otherwise null.
+// Fails with FAILED_PRECONDITION (CONDITION_FAILED) unless the operation's condition holds. `visible` is the
+// key's version if the key has a value, and otherwise null.
 absl::Status CheckCondition(const Operation& operation, const Version* visible);
 
 }  // namespace lamppost::kv

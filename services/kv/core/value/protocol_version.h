@@ -1,5 +1,5 @@
-// The version of everything that nodes send each other, or keep at a witness. docs/internals/protocol.md
-// says when to raise it.
+// The version of the protocol, which covers everything that nodes send each other or keep at a witness.
+// docs/internals/protocol.md says when to raise it.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_PROTOCOL_VERSION_H_
@@ -13,10 +13,10 @@
 namespace lamppost::kv {
 
 struct ProtocolVersion {
-  uint32_t current = 0;  // The version that the program speaks. 0: it has named none.
+  uint32_t current = 0;  // The version that the program speaks, or 0 if it has not reported one.
   uint32_t oldest = 0;   // The oldest version that it can work with.
 
-  // Both sides come to the same result, although the older one does not know the newer one.
+  // Symmetric, so both nodes reach the same result, even if the older node does not know the newer version.
   bool WorksWith(const ProtocolVersion& other) const {
     return current >= other.oldest && other.current >= oldest;
   }
@@ -24,9 +24,10 @@ struct ProtocolVersion {
 
 inline constexpr ProtocolVersion kProtocolVersion = {.current = 1, .oldest = 1};
 
-// Returns a word such as "v2-3", with the oldest and the current version.
+// Formats the oldest and the current version as a word such as "v2-3".
 std::string ToWord(const ProtocolVersion& version);
-// Ignores a comma and the text after it, which later versions may add. Returns zeros for any other word.
+// Parses the output of ToWord. Ignores a comma and the text after it, which later releases may add. Returns
+// zeros if the word is invalid.
 ProtocolVersion ParseProtocolVersion(absl::string_view word);
 
 }  // namespace lamppost::kv

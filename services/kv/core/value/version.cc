@@ -62,7 +62,7 @@ MergeResult MergeVersions(const Version& incoming, const Version* current) {
   const bool wins = current->timestamp < incoming.timestamp;
   const Version& winner = wins ? incoming : *current;
   const Version& loser = wins ? *current : incoming;
-  // A higher counter does not imply that the writer knew the other write. Only the causal context does.
+  // A higher counter does not imply that the writer had seen the other write. Only the causal context does.
   const bool winner_knew_loser = winner.causal_context.Includes(winner.timestamp.counter, loser.timestamp);
   if (wins) return winner_knew_loser ? MergeResult::kReplaces : MergeResult::kReplacesConcurrent;
   return winner_knew_loser ? MergeResult::kLoses : MergeResult::kLosesConcurrent;

@@ -1,4 +1,9 @@
-// Versions of keys, and the rule that merges them.
+// Versions of keys, and the last-writer-wins rule that chooses between two of them.
+//
+// A *version* is a key's value or tombstone with the timestamp of its write. An *event* is a set of writes
+// that share one timestamp, such as those of a transaction. A version *had seen* a write if the write
+// happened before the version, that is, if the version's causal context covers the write. Two versions are
+// *concurrent* if neither had seen the other.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_
 
@@ -21,8 +26,8 @@ inline constexpr uint64_t kUnixMsMax = 253'402'300'799'999;
 
 // A client's value. Text and bytes are distinct.
 //
-// A version has only the kind of a collection, and no bytes; see element.h. In requests and answers, a map or
-// a set has its fields in the bytes; see map_value.h.
+// In a stored version, a collection has only its kind, and no bytes; see element.h. In requests and
+// responses, a map or a set has its fields in the bytes; see map_value.h.
 struct Value {
   enum class Kind : uint8_t {
     kText = 0,
@@ -49,16 +54,17 @@ inline bool HasFields(Value::Kind kind) {
   return kind == Value::Kind::kMap || kind == Value::Kind::kSet;
 }
 
-// The causal context of a version: the writes that its writer knew, as a version vector. Each entry is held
-// as its distance below the version's own counter.
+// The causal context of a version: the writes that its writer had seen, as a version vector. Each entry is
+// stored as a *lag*: its distance below the version's own counter.
 //
-// It combines the writer's version vector, the client's session and the context of the replaced version. That
-// version may have arrived before the writes that it depends on.
+// The context combines the writer's version vector, the client's session and the context of the replaced
+// version. The replaced version's context is needed because that version may have arrived before the writes
+// that it depends on, so the writer's version vector may not cover those writes yet.
 //
 // Immutable. Copies share their entries, so all versions of an event have one context in memory.
 class CausalContext {
  public:
-  using Entry = std::pair<Origin, uint64_t>;  // Origin and distance.
+  using Entry = std::pair<Origin, uint64_t>;  // An origin and its lag.
 
   CausalContext() = default;
   // The context of a write with `counter` on a node with this version vector.
@@ -67,7 +73,7 @@ class CausalContext {
   explicit CausalContext(std::vector<Entry> lags)
       : lags_(std::make_shared<const std::vector<Entry>>(std::move(lags))) {}
 
-  // Whether the writer of a version with counter `own_counter` knew `other`, a write of the same key.
+  // Whether the writer of a version with counter `own_counter` had seen `other`, a write of the same key.
   bool Includes(uint64_t own_counter, const Timestamp& other) const;
 
   const std::vector<Entry>& lags() const;
@@ -83,7 +89,8 @@ class CausalContext {
 struct RequestTag {
   std::string id;            // Empty: none.
   uint64_t fingerprint = 0;  // A hash of the write's operations.
-  // Whether the key had a value on the coordinating node before. A replayed Delete returns it.
+  // Whether the key had a value before the write, on the node that executed it. The retry of a Delete reports
+  // this.
   enum class Before : uint8_t { kAbsent = 0, kPresent = 1 };
   Before before = Before::kAbsent;
 
@@ -98,7 +105,7 @@ struct Arrival {
     kLive = 2,      // Sent directly by the node that wrote it.
     kCatchUp = 3,   // In a catch-up, from the writer or another node.
     kFull = 4,      // In a full Sync.
-    kRepair = 5,    // In a repair, because the local copy was damaged or missing.
+    kRepair = 5,    // In a repair, because the local copy was corrupt or missing.
     kRestored = 6,  // From a snapshot file.
   };
   Way way = Way::kUnknown;
@@ -125,9 +132,10 @@ struct Version {
   bool IsExpired(uint64_t now_unix_ms) const {
     return expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms;
   }
-  // Whether a read at this time returns a value, unless that is an empty collection.
+  // Whether the version has a value that has not expired. Does not check whether a collection is empty.
   bool IsVisible(uint64_t now_unix_ms) const;
-  // Whether the write is this version, or its writer knew it. False for the counter 0, which stands for none.
+  // Whether `write` is this version itself, or is covered by its causal context. False for a timestamp with
+  // the counter 0, which stands for "none".
   bool Knew(const Timestamp& write) const;
   friend bool operator==(const Version& a, const Version& b) {
     return a.timestamp == b.timestamp && a.value == b.value && a.causal_context == b.causal_context &&
@@ -153,10 +161,10 @@ struct KeyedVersion {
 
 // How an incoming version of a key relates to the current one.
 enum class MergeResult {
-  kReplaces,            // The incoming version wins. Its writer knew the current one, or there is none.
-  kReplacesConcurrent,  // The incoming version wins, but its writer did not know the current one.
-  kLoses,               // The current version wins. Its writer knew the incoming one.
-  kLosesConcurrent,     // The current version wins, but its writer did not know the incoming one.
+  kReplaces,            // The incoming version wins. It had seen the current one, or there is none.
+  kReplacesConcurrent,  // The incoming version wins, but it had not seen the current one.
+  kLoses,               // The current version wins. It had seen the incoming one.
+  kLosesConcurrent,     // The current version wins, but it had not seen the incoming one.
   kSame,                // Both have the same timestamp.
 };
 
@@ -164,10 +172,11 @@ inline bool AreConcurrent(MergeResult merge) {
   return merge == MergeResult::kReplacesConcurrent || merge == MergeResult::kLosesConcurrent;
 }
 
-// Merges two versions: the one with the higher timestamp wins. Commutative, associative and idempotent. All
-// writes, local and replicated, are merged by this function. If concurrent versions have amendments, a new
-// version with the result of MergeAmendments follows. current: null if there is none, and optionally if
-// `incoming` is higher and knew it.
+// Chooses between two versions by last-writer-wins: the higher timestamp wins. Commutative, associative and
+// idempotent. All writes, local and replicated, go through this function. If the versions are concurrent and
+// have amendments, the caller then writes a new version with the result of MergeAmendments. `current` is null
+// if the key has no version. The caller may also pass null if `incoming` has the higher timestamp and had
+// seen the current version.
 MergeResult MergeVersions(const Version& incoming, const Version* current);
 
 }  // namespace lamppost::kv

@@ -11,9 +11,9 @@
 
 namespace lamppost::kv {
 
-// A version vector: for each origin, the counter up to which its writes are known.
+// A version vector: for each origin, the counter up to which a node or client has seen the origin's writes.
 //
-// The replication invariant: if a node's version vector has At(o) >= c, then for every write w of o with a
+// The replication invariant: if a node's version vector has At(o) >= c, then forevery write w of o with a
 // counter of at most c, the node's version of w's key is w or a higher one, or the key was deleted and its
 // tombstone collected. Entries are ordered by origin, so that iteration is deterministic.
 //
@@ -62,20 +62,22 @@ bool Agree(const VersionVector& a, const VersionVector& b);
 // "A.1:17 B.1:15", for people.
 std::string ToString(const VersionVector& version_vector);
 
-// Sessions. A session is the version vector of what a client has read and written. A node answers a read only
-// once its committed version vector covers the session, and the session in the answer covers what was read.
-// So a client that sends this session with its next read never reads older data, on any node.
+// Sessions. A session is the version vector of what a client has read and written. A node serves a read only
+// once its committed version vector covers the session, and the session in the response covers what was read.
+// So a client that sends this session with its next read gets read-your-writes and monotonic reads on any
+// node.
 //
 // Pure and thread-safe.
 
-// Whether a node with this committed version vector may answer a read with this session.
+// Whether a node with this committed version vector may serve a read with this session.
 bool MayServe(const VersionVector& committed, const VersionVector& session);
 
-// Raises `session`, the version vector committed before the read, to cover a version that was read.
-// `stored`: the version vector in the store that was read.
+// Raises `session` to cover a version that was read. `session` starts as the version vector that was
+// committed before the read. `stored` is the version vector in the store that was read.
 //
-// A version that neither vector covers belongs to an unfinished Sync and is left out. If the writer has lost
-// its disk, this Sync may never finish, and a read with such a session could never be answered.
+// A version that neither vector covers belongs to an unfinished Sync and is left out. If the version's writer
+// has lost its disk, that Sync may never finish, and no node could ever serve a session that covers the
+// version.
 void RaiseByRead(const Timestamp& version, const VersionVector& stored, VersionVector* session);
 
 }  // namespace lamppost::kv

@@ -149,7 +149,7 @@ int WriteLog(lua_State* state) {
     if (lua_isstring(state, i))
       interpreter.Append(CheckBytes(state, i).substr(0, kTextBytesMax - text.size()));
   }
-  Log(kLevels[level], "a script reports", {{"text", text}});
+  Log(kLevels[level], "script log", {{"text", text}});
   return 0;
 }
 

@@ -41,7 +41,7 @@ constexpr uint64_t kRetryMaxMs = 500;
 // Redis uses the same code in its protected mode.
 constexpr absl::string_view kPlainTextError =
     "-DENIED this node accepts no plain text from your host; connect with TLS (rediss://), or allow your "
-    "network at both nodes with --redis-plain-text-from\r\n";
+    "network on both nodes with --redis-plain-text-from\r\n";
 
 class Arrival final : public Channel {
  public:

@@ -67,7 +67,7 @@ class NextHop::Attempt : public std::enable_shared_from_this<Attempt> {
     timer_.expires_after(kAttemptTime);
     // Every end of the attempt cancels the timer, so this handler runs then, too.
     timer_.async_wait([self = shared_from_this()](error_code) {
-      self->Fail("it does not answer");
+      self->Fail("it does not respond");
       --self->hop_->running_;
       self->hop_->StartWaiting();
     });
@@ -251,8 +251,8 @@ void NextHop::CountFailure(const std::string& node_id, const std::string& why) {
   if (now_ms >= warning_due_ms_ || failing_until_ms_ != 0) failing_until_ms_ = now_ms + kFailingMs;
   if (now_ms < warning_due_ms_) return;
   warning_due_ms_ = now_ms + kNextWarningMs;
-  Log(LogLevel::kWarn, "cannot forward Redis connections, so they wait; see the log of the other node",
-      {{"node", node_id}, {"address", url_}, {"why", why}});
+  Log(LogLevel::kWarn, "cannot forward Redis connections, so they are waiting; see the log of the other node",
+      {{"peer", node_id}, {"address", url_}, {"why", why}});
 }
 
 }  // namespace lamppost::kv::redis

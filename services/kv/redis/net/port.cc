@@ -211,8 +211,7 @@ void Port::CheckPause() {
   const uint64_t pause_ms = hub_.pause_watch.Observe(now_ms);
   if (pause_ms == 0) return;
   pause_ended_ms_ = now_ms;
-  Log(LogLevel::kWarn,
-      "the process has stood still; closing all Redis connections, so that no old command runs",
+  Log(LogLevel::kWarn, "the process was paused; closing all Redis connections, so that no old command runs",
       {{"pause_ms", pause_ms}});
   ForAll(&Channel::Close);
 }

@@ -88,8 +88,9 @@ void Publisher::PublishSome() {
   if (work >= kEventWorkInATurn && unpublished_bytes_ > kUnpublishedBytesMax / 4) {
     const std::optional<uint64_t> client = subscriptions_.CostliestClient();
     if (Session* const session = client ? sessions_.Find(*client) : nullptr)
-      session->Fail(absl::StrCat("more than ", kUnpublishedBytesMax / 4,
-                                 " bytes of notifications wait, and this connection has the most patterns"));
+      session->Fail(
+          absl::StrCat("more than ", kUnpublishedBytesMax / 4,
+                       " bytes of notifications are waiting, and this connection has the most patterns"));
   }
   if (!events_.empty()) post_(0, [this] { PublishSome(); });
 }
@@ -98,7 +99,7 @@ void Publisher::CloseSubscribers() {
   for (const auto& [id, session] : sessions_.all()) {
     if (session->client().subscriber.WantsKeyEvents())
       session->Fail(absl::StrCat("keys change so fast that more than ", kUnpublishedBytesMax,
-                                 " bytes of notifications wait"));
+                                 " bytes of notifications are waiting"));
   }
 }
 

@@ -14,7 +14,8 @@ namespace {
 
 constexpr absl::string_view kSwitchChannel = "+switch-master";
 constexpr absl::string_view kReplicaChannel = "+slave";
-constexpr absl::string_view kNoMaster = "LOADING this node knows no primary now; ask the other one";
+constexpr absl::string_view kNoMaster =
+    "LOADING this node does not know a primary at the moment; ask the other node";
 
 void ReplyWords(std::initializer_list<absl::string_view> words, Reply* reply) {
   for (const absl::string_view word : words) reply->Bulk(word);
@@ -40,7 +41,7 @@ void ListSentinels(const SentinelSession::View& view, Reply* reply) {
 // this one again.
 void NameMaster(const SentinelSession::View& view, Reply* reply) {
   if (view.master == SentinelSession::Master::kUnknown)
-    return reply->Error("IDONTKNOW this node may not serve now; ask the other one");
+    return reply->Error("IDONTKNOW this node cannot serve clients at the moment; ask the other node");
   if (!view.HasMaster()) return reply->NullArray();
   reply->Array(2);
   ReplyWords({view.MasterAddress().host, absl::StrCat(view.MasterAddress().port)}, reply);
@@ -127,11 +128,11 @@ void SentinelSession::AnswerQuestion(const Request& request, const View& view, R
   if (question.Is("replicas", 3) || question.Is("slaves", 3)) return reply->Array(0);
   if (question.Is("sentinels", 3)) return ListSentinels(view, reply);
   if (question.Is("failover", 3))
-    return reply->Error("ERR the Sentinel port changes nothing; use lamppost hand-over");
+    return reply->Error("ERR the Sentinel port is read-only; use lamppost hand-over");
   const bool wants_address = question.Is("get-master-addr-by-name", 3);
   if (!wants_address && !question.Is("master", 3)) {
     return reply->Error(
-        "ERR unknown subcommand or wrong number of arguments; the Sentinel port answers MASTERS, and with a "
+        "ERR unknown subcommand or wrong number of arguments; the Sentinel port supports MASTERS, and with a "
         "name GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS and SENTINELS");
   }
   if (request[2].size() > kNameBytesMax)

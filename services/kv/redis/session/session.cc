@@ -43,7 +43,7 @@ void Session::Receive(absl::string_view bytes) {
   input_.Append(bytes);
   if (!client_.login.IsKnown() && input_.unparsed_bytes() > kUnauthenticatedInputBytesMax)
     Fail(absl::StrCat("more than ", kUnauthenticatedInputBytesMax,
-                      " bytes of requests wait; authenticate first"));
+                      " bytes of requests are waiting; authenticate first"));
 }
 
 void Session::EndInput() {
@@ -309,7 +309,7 @@ void Session::Poll(ForElements waiting) {
   constexpr uint64_t kDayMs = 24 * 3600 * 1000;
   BlockedCommand& blocked = *waiting.command;
   if (client_.login.MissingRight("", blocked.command().flags))
-    return Disconnect("its user has lost a role while it waited");
+    return Disconnect("its user lost a role while the command was blocked");
   if (const std::string* const reply = blocked.reply()) {
     Resume();
     if (reply->empty()) return Kill();

@@ -55,9 +55,9 @@ void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call)
                                      node_context->node_id(), "; send the call to ", node_id, " itself"));
   }
   if (refusal.ok() && !driver->route().status()) {
-    refusal =
-        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
-                  "cannot force the node to serve: it belongs to a cluster, and waits for no other node");
+    refusal = MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+        "cannot force a failover: the node belongs to a cluster, so it never waits for another node");
   }
   if (!refusal.ok()) return HandOverCall::Fail(std::move(call), refusal);
   auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));

@@ -166,7 +166,7 @@ void ExplainStability(const ReplicatorView& replicator, v1::ExplainResponse* res
       continue;
     AddBlocker(peer.node_id(), peer.address(),
                peer.has_answered() ? progress(peer.report().durable_version_vector)
-                                   : "has not answered since this node started",
+                                   : "has not responded since this node started",
                response);
   }
   response->set_stable(response->blocked_by().empty());

@@ -21,7 +21,7 @@ constexpr uint64_t kFaultDurationMaxMs = uint64_t{7} * 24 * 60 * 60 * 1000;
 
 absl::Status Disabled() {
   return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFaultsDisabled,
-                   "the node was not started with --enable-faults");
+                   "fault injection is disabled: the node was not started with --enable-faults");
 }
 
 absl::Status Invalid(absl::string_view message) {

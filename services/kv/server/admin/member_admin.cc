@@ -99,9 +99,8 @@ absl::Status IdentityUnknown(const std::string& url, const absl::Status& why) {
 // did not wait for a node that was no member.
 absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
   constexpr char kAdvice[] =
-      ". Keep a copy with 'lamppost snapshot save' at that node, restart it with an empty data directory, "
-      "and "
-      "add it then";
+      ". Keep a copy with 'lamppost snapshot save' on that node, restart the node with an empty data "
+      "directory, and then add it";
   if (!found.cluster_id.empty() && found.cluster_id != own.ToHex()) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberMismatch,
                      absl::StrCat("node ", found.node_id, " belongs to the cluster with the id ",
@@ -116,9 +115,10 @@ absl::Status CheckContents(const NodeIdentity& found, const ClusterId& own) {
 
 absl::Status CheckShape(const NodeIdentity& found, Shape own) {
   if (found.is_witness) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
-                     absl::StrCat("cannot add ", found.node_id,
-                                  ": it is a witness, which is no member; name it in --witness instead"));
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
+        absl::StrCat("cannot add ", found.node_id,
+                     ": it is a witness, and a witness is not a member; name it in --witness instead"));
   }
   if (found.shape.value_or(own) == own) return absl::OkStatus();
   return MakeError(

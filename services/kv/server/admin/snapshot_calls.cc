@@ -25,7 +25,7 @@ namespace {
 
 std::string NoSnapshot(absl::string_view why) {
   return absl::StrCat(
-      "the node saves no snapshot: ", why,
+      "cannot save a snapshot of this node: ", why,
       "; follow 'lamppost health', or use 'snapshot save --as-is' if this disk is all that is left");
 }
 
@@ -64,11 +64,11 @@ absl::Status CheckCondition(v1::SnapshotCondition condition, const ReplicatorVie
   const std::optional<FailoverStatus> pair = driver.route().status();
   if (pair && pair->freshness == Freshness::kAsking)
     return RefuseSnapshotForNow(reasons::kStarting,
-                                "it has just started, and asks whether its data is current");
+                                "it has just started, and is still checking whether its data is current");
   const bool serves = driver.state() == NodeState::kServing && (!pair || !pair->primary.empty());
   if (condition == v1::SNAPSHOT_CONDITION_SERVING && !serves)
     return RefuseSnapshotForNow(reasons::kNoPrimary,
-                                absl::StrCat(replicator.options().node_id, " does not serve"));
+                                absl::StrCat(replicator.options().node_id, " is not serving"));
   return absl::OkStatus();
 }
 
@@ -93,7 +93,7 @@ absl::Status CheckNotOutdated(const ReplicatorView& replicator, const Driver& dr
     return RefuseSnapshotForNow(reasons::kDuplicateNodeId, "another process has its node id");
   const std::optional<FailoverStatus> pair = driver.route().status();
   if (pair && pair->freshness == Freshness::kOutdated)
-    return RefuseSnapshotForNow(reasons::kWritesMissing, "it lacks acknowledged writes of its pair");
+    return RefuseSnapshotForNow(reasons::kWritesMissing, "it is missing acknowledged writes of its pair");
   return absl::OkStatus();
 }
 
@@ -132,7 +132,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   void Fail(const absl::Status& status) { lifecycle_.Close(status); }
 
   void OnSendInitialMetadataDone(bool ok) override {
-    if (!ok) return Fail(absl::CancelledError("the caller has gone"));
+    if (!ok) return Fail(absl::CancelledError("the caller has disconnected"));
     // Fsyncs first. Otherwise the snapshot could contain writes that a power failure removes from this node,
     // and a later restore would bring back only some of them.
     if (absl::Status status = calls_->storage_->Fsync(); !status.ok()) return Fail(status);
@@ -140,7 +140,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   }
 
   void OnWriteDone(bool ok) override {
-    if (!ok) return Fail(absl::CancelledError("the caller has gone"));
+    if (!ok) return Fail(absl::CancelledError("the caller has disconnected"));
     WriteNext();
   }
 
@@ -216,14 +216,14 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     }
     if (taken_ && (is_as_is || taken_->last_counter < replicator.data().FirstUnconfirmed()))
       return BeginSending();
-    if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has gone"));
+    if (context_->IsCancelled()) return Fail(absl::CancelledError("the caller has disconnected"));
     const std::optional<absl::Duration> patience =
         PatienceOf(replicator, node_context_->driver()->route().route());
     const absl::Time now = absl::Now();
     refusal_due_ = patience ? std::min(refusal_due_, now + *patience) : absl::InfiniteFuture();
     if (now >= refusal_due_)
-      return Fail(
-          RefuseSnapshotForNow(reasons::kNoPrimary, "it has unconfirmed writes that may still be undone"));
+      return Fail(RefuseSnapshotForNow(reasons::kNoPrimary,
+                                       "it has unconfirmed writes that may still be rolled back"));
     if (!calls_->Postpone(this)) Fail(ShuttingDown());
   }
 

@@ -115,7 +115,7 @@ std::string WordOf(absl::string_view enumerator) {
   return absl::AsciiStrToLower(enumerator.substr(enumerator.find(kPrefixEnd) + kPrefixEnd.size()));
 }
 
-void LogEvent(const v1::TraceEvent& event) {
+void LogTraceEvent(const v1::TraceEvent& event) {
   std::vector<LogField> fields = {{"clock", event.counter()}};
   if (!event.peer().empty()) fields.emplace_back("peer", event.peer());
   if (event.sent_counter() != 0) fields.emplace_back("sent_clock", event.sent_counter());
@@ -197,7 +197,7 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   void Close(const absl::Status& status) { lifecycle_.Close(status); }
 
   void OnWriteDone(bool ok) override {
-    if (!ok) Close(absl::CancelledError("the caller has gone"));
+    if (!ok) Close(absl::CancelledError("the caller has disconnected"));
     {
       absl::MutexLock lock(&mutex_);
       writing_ = false;
@@ -206,7 +206,7 @@ class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     lifecycle_.End();
   }
 
-  void OnCancel() override { Close(absl::CancelledError("the caller has gone")); }
+  void OnCancel() override { Close(absl::CancelledError("the caller has disconnected")); }
 
   void OnDone() override {
     calls_->Remove(this);
@@ -348,7 +348,7 @@ void TraceCalls::PublishEvents(std::vector<v1::TraceEvent> events, uint64_t left
   for (v1::TraceEvent& event : events) {
     ToProto(now_unix_ms, event.mutable_at());
     if (pair && !event.has_primary()) event.set_primary(pair->primary);
-    if (options_.logs_events) LogEvent(event);
+    if (options_.logs_events) LogTraceEvent(event);
   }
   if (options_.logs_events && left_out > 0)
     Log(LogLevel::kDebug, "too many events at once; some are not logged", {{"events", left_out}});

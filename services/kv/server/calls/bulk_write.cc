@@ -250,7 +250,7 @@ void BulkStream::OnWriteDone(bool ok) {
     writing_.reset();
     if (!ok) {
       Drop(0);
-      end_ = absl::CancelledError("the caller has gone");
+      end_ = absl::CancelledError("the caller has disconnected");
     }
   }
   Advance();
@@ -261,7 +261,7 @@ void BulkStream::OnCancel() {
   {
     absl::MutexLock lock(&mutex_);
     Drop(0);
-    end_ = absl::CancelledError("the caller has gone");
+    end_ = absl::CancelledError("the caller has disconnected");
   }
   Advance();
 }

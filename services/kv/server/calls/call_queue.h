@@ -44,7 +44,7 @@ class CallQueue {
   template <typename Call, typename Then>
   void Post(const std::string& peer, std::unique_ptr<Call> call, Then then) {
     Post(peer, [call = std::move(call), then](absl::Status status) mutable {
-      if (status.ok() && call->IsCancelled()) status = absl::CancelledError("the caller has gone");
+      if (status.ok() && call->IsCancelled()) status = absl::CancelledError("the caller has disconnected");
       if (!status.ok()) return Call::Fail(std::move(call), status);
       then(std::move(call));
     });

@@ -15,7 +15,7 @@ absl::StatusOr<RouteVersion> NodeContext::CheckPrimary(Need need) const {
   const RouteVersion version = driver_->route().executing_version();
   if (!version) {
     const bool refuses = driver_->route().route().kind == Route::Kind::kRefuse;
-    return NoPrimary(refuses ? driver_->route().status()->detail : "is waiting for a primary");
+    return NoPrimary(refuses ? driver_->route().status()->detail : "this node is waiting for a primary");
   }
   if (absl::Status status = CheckState(driver_->state(), need); !status.ok()) return status;
   return version;
@@ -25,8 +25,8 @@ absl::Status NodeContext::CheckWritableAfter(const VersionVector& session) const
   constexpr int kRetryMs = 100;
   if (HasReached(session.Max())) return absl::OkStatus();
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kSessionAhead,
-                            "this node lacks a write of the session that is more than a minute ahead of its "
-                            "wall clock: try another node, and check the wall clocks",
+                            "this node is missing a write of the session that is more than a minute ahead of "
+                            "its wall clock: try another node, and check the wall clocks",
                             kRetryMs);
 }
 

@@ -116,7 +116,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     }
     call_context_->Trust(*context_);
     if (security::MetadataOf(*context_, kForwardedKey))
-      return NoPrimary("is not connected to the node that has forwarded the call");
+      return NoPrimary("this node is not connected to the node that forwarded the call");
     if (absl::Status status = call_context_->CheckReader(*context_); !status.ok()) return status;
     absl::StatusOr<Slot> slot = proxy_->TakeSlot(shared_from_this(), method_.kind);
     if (!slot.ok()) return slot.status();
@@ -313,10 +313,10 @@ class Proxy::Stream : public Call, public Reactor {
     out_.Clear();
     absl::MutexLock lock(&mutex_);
     is_writing_ = false;
-    if (!ok) CancelAtPrimary(absl::CancelledError("the caller has gone"));
+    if (!ok) CancelAtPrimary(absl::CancelledError("the caller has disconnected"));
     primary_.StartRead(&response_);
   }
-  void OnCancel() override { Call::Abort(absl::CancelledError("the caller has gone")); }
+  void OnCancel() override { Call::Abort(absl::CancelledError("the caller has disconnected")); }
   void OnDone() override { self_.reset(); }
 
  protected:
@@ -506,10 +506,10 @@ bool Proxy::RunsHere(const Context& context) const {
 }
 
 absl::StatusOr<Proxy::Slot> Proxy::TakeSlot(const std::shared_ptr<Call>& call, Kind kind) {
-  constexpr char kNoLink[] = "is the replica, and has no link to the primary";
+  constexpr char kNoLink[] = "this node is the replica, and has no connection to the primary";
   absl::MutexLock lock(&mutex_);
   if (is_draining_) return ShuttingDown();
-  if (!is_replica_) return NoPrimary("is changing its role");
+  if (!is_replica_) return NoPrimary("this node is changing its role");
   if (!link_.is_connected()) {
     connections_ = {};
     return NoPrimary(kNoLink);
@@ -525,7 +525,7 @@ absl::StatusOr<Proxy::Slot> Proxy::TakeSlot(const std::shared_ptr<Call>& call, K
     if (connections.size() == kConnectionsMax) {
       constexpr int64_t kRetryDelayMs = 100;
       return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
-                                "too many calls are on their way to the primary", kRetryDelayMs);
+                                "too many calls are being forwarded to the primary", kRetryDelayMs);
     }
     std::shared_ptr<grpc::Channel> channel = link_.new_channel();
     if (channel == nullptr) return NoPrimary(kNoLink);

@@ -20,7 +20,7 @@ constexpr int64_t kRetryDelayMs = 200;
 
 absl::Status TooManyWaiting() {
   return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
-                            "too many calls wait for their sessions", kRetryDelayMs);
+                            "too many calls are waiting for their sessions", kRetryDelayMs);
 }
 
 // The first entry of a session that a version vector does not cover, for error messages.
@@ -103,7 +103,8 @@ std::vector<SessionGate::Ended> SessionGate::TakeEnded(const PublishedVersionVec
   const auto outcome = [&](const Waiter& waiter)
                            ABSL_SHARED_LOCKS_REQUIRED(mutex_) -> std::optional<absl::Status> {
     if (MayServe(*view.committed, waiter.session)) return absl::OkStatus();
-    if (waiter.is_cancelled && waiter.is_cancelled()) return absl::CancelledError("the caller has gone");
+    if (waiter.is_cancelled && waiter.is_cancelled())
+      return absl::CancelledError("the caller has disconnected");
     if (draining_) return ShuttingDown();
     const bool may_be_lost = view.cluster_write_bound != nullptr && now >= waiter.since + options_.lost_after;
     if (may_be_lost && !waiter.session.IsCoveredBy(*view.cluster_write_bound))

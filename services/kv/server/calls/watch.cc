@@ -33,7 +33,7 @@ std::shared_ptr<WatchStream> WatchStream::Make(CallContext* node_context,
 }
 
 absl::Status WatchStream::Authorize(security::Right right) {
-  if (!lifecycle_.Begin()) return absl::CancelledError("the caller has gone");
+  if (!lifecycle_.Begin()) return absl::CancelledError("the caller has disconnected");
   authorizer_.emplace(node_context_->AuthorizerFor(context_, right));
   absl::Status status = authorizer_->Check();
   lifecycle_.End();
@@ -60,7 +60,7 @@ void WatchStream::Send(v1::WatchResponse message) {
 
 void WatchStream::OnWriteDone(bool ok) {
   message_.Clear();
-  if (!ok) lifecycle_.Close(absl::CancelledError("the caller has gone"));
+  if (!ok) lifecycle_.Close(absl::CancelledError("the caller has disconnected"));
   EndOperation();
 }
 
@@ -531,7 +531,7 @@ void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<Wa
   if (!*route_version) return AwaitSession(std::move(spec), deadline, std::move(stream));
   spec.marks_consistency = true;
   spec.check_source = [route = &node_context_->driver()->route(), version = **route_version] {
-    return route->version() == version ? absl::OkStatus() : NoPrimary("is no longer the primary");
+    return route->version() == version ? absl::OkStatus() : NoPrimary("this node is no longer the primary");
   };
   node_context_->driver()->ConfirmRead(
       **route_version, KeySet(), [this, spec, deadline, stream](const absl::Status& status) {

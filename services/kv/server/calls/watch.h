@@ -67,7 +67,7 @@ class WatchStream : public grpc::ServerWriteReactor<grpc::ByteBuffer>,
   void Cancel();
 
   void OnWriteDone(bool ok) override;
-  void OnCancel() override { End(absl::CancelledError("the caller has gone")); }
+  void OnCancel() override { End(absl::CancelledError("the caller has disconnected")); }
   void OnDone() override;
 
  private:

@@ -16,9 +16,10 @@ ProtocolVersion FromProto(const internal::v1::ProtocolVersion& message) {
 
 absl::Status CheckProtocol(const internal::v1::ProtocolVersion& of_caller) {
   if (kProtocolVersion.WorksWith(FromProto(of_caller))) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kProtocolMismatch,
-                   absl::StrCat("the node refuses the call: it has the protocol ", ToWord(kProtocolVersion),
-                                ", but the caller ", ToWord(FromProto(of_caller)), "; use the same release"));
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kProtocolMismatch,
+      absl::StrCat("the node rejects the call: it uses protocol ", ToWord(kProtocolVersion),
+                   ", but the caller uses ", ToWord(FromProto(of_caller)), "; use the same release"));
 }
 
 }  // namespace lamppost::kv

@@ -59,7 +59,7 @@ absl::Status CheckAndParse(absl::string_view bytes, SyncDirection direction, Mes
       bytes.substr(0, bytes.size() - std::min(bytes.size(), kChecksumFieldBytes));
   if (bytes.substr(checked.size()) != ChecksumField<Message>(SyncChecksum(direction, checked))) {
     return InvalidInput(reasons::kMessageDamaged,
-                        "the checksum of a message is wrong: it was damaged in transit");
+                        "the checksum of a message is wrong: it was corrupted in transit");
   }
   const bool is_parsed = message->ParseFromArray(checked.data(), static_cast<int>(checked.size()));
   return is_parsed ? absl::OkStatus() : Invalid("a message cannot be parsed");
@@ -434,7 +434,7 @@ absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
   absl::StatusOr<std::variant<SyncMessage, SyncFrame>> request = DecodeSyncOrFrame(bytes);
   if (!request.ok()) return request.status();
   if (auto* const message = std::get_if<SyncMessage>(&*request)) return std::move(*message);
-  return Invalid("a frame has come before the sender was accepted");
+  return Invalid("a frame arrived before the sender was accepted");
 }
 
 absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries,

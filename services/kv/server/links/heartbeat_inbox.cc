@@ -19,7 +19,7 @@ absl::StatusOr<Heartbeat> HeartbeatInbox::Check(const grpc::CallbackServerContex
   node_context_->CountAnswer(context);
   if (!node_context_->driver()->has_failover()) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kShapeMismatch,
-                     "this node takes no heartbeats: it belongs to a cluster, not to a pair");
+                     "this node does not accept heartbeats: it belongs to a cluster, not to a pair");
   }
   if (in.Length() > kRequestBytesMax)
     return InvalidInput(reasons::kMessageInvalid, "a heartbeat is too large");

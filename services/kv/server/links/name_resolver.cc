@@ -29,7 +29,7 @@ NameResolver::Targets LookUpName(const Address& address) {
 }  // namespace
 
 NameResolver::NameResolver(Address address)
-    : address_(std::move(address)), targets_(Unresolved(address_, "no answer yet")) {
+    : address_(std::move(address)), targets_(Unresolved(address_, "no response yet")) {
   if (absl::EqualsIgnoreCase(address_.host, "localhost")) {  // Even if /etc/hosts lacks it (RFC 6761).
     targets_ = std::vector<std::string>{Address{AddressScheme::kNone, "127.0.0.1", address_.port}.Target(),
                                         Address{AddressScheme::kNone, "::1", address_.port}.Target()};

@@ -117,7 +117,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     if (absl::Status status = CheckPeer(*answer); !status.ok()) return Abort(status);
     if (answer->clock.counter > LamportClock::kCounterMax) {
       return Abort(MakeError(absl::StatusCode::kOutOfRange, reasons::kClockTooFarAhead,
-                             "the counter in the peer's answer exceeds the maximum"));
+                             "the counter in the peer's response exceeds the maximum"));
     }
     // The driver's thread follows the answer's counter. If this thread did, the clock could use up each new
     // reservation before the calls that wait for it.
@@ -147,7 +147,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     node_context_->driver()->Post([this, self = self_, why](RawNode* node) {
       ended_ = true;
       was_denied_ = absl::IsUnauthenticated(why) || absl::IsPermissionDenied(why);
-      node->exchange()->LinkDown(peer_, why.ok() ? "the peer ended the link" : std::string(why.message()));
+      node->exchange()->LinkDown(peer_, why.ok() ? "the peer closed the link" : std::string(why.message()));
     });
     StreamCount* const streams = streams_;
     self_.reset();  // May delete this object.
@@ -167,7 +167,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     const security::Identity claimed = {security::Identity::Kind::kNode, answer.clock.origin.node_id};
     if (*certified_ == claimed) return absl::OkStatus();
     return absl::PermissionDeniedError(absl::StrCat("the peer's certificate belongs to ", certified_->Text(),
-                                                    ", but the peer answers as ", claimed.Text()));
+                                                    ", but the peer identifies itself as ", claimed.Text()));
   }
 
   // Cancels the call. The next read then fails, which ends the stream.

@@ -43,7 +43,7 @@ void Predecessors::Poll(uint64_t now_ms) {
     }
     if (was_write) {
       Log(LogLevel::kInfo,
-          "the witness no longer lets a node with the data from before the restore serve alone");
+          "the witness no longer lets a node with the data from before the restore run without a replica");
       cluster_ids_.pop_back();
       if (cluster_ids_.empty()) std::remove(path_.c_str());
       return;

@@ -66,7 +66,7 @@ class InboundStream : public SyncReactor {
     }
     if (!is_full) return WriteNext();
     Close(MakeError(absl::StatusCode::kResourceExhausted, reasons::kAnswersUnread,
-                    "the peer does not read answers"));
+                    "the peer does not read responses"));
   }
 
   void Close(const absl::Status& status) { lifecycle_.Close(status); }
@@ -88,12 +88,12 @@ class InboundStream : public SyncReactor {
       more = !queue_.empty();
       writing_ = more;
     }
-    if (!ok) Close(absl::CancelledError("the peer has gone"));
+    if (!ok) Close(absl::CancelledError("the peer has disconnected"));
     if (more) WriteNext();
     lifecycle_.End();
   }
 
-  void OnCancel() override { Close(absl::CancelledError("the peer has gone")); }
+  void OnCancel() override { Close(absl::CancelledError("the peer has disconnected")); }
 
   void OnDone() override {
     node_context_->driver()->Post([link = link_](RawNode* node) { node->exchange()->InboundDown(link); });

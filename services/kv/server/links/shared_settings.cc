@@ -40,18 +40,18 @@ std::vector<std::string> DescribeDifferences(const internal::v1::ShareSettingsRe
   for (const std::string& name : DifferingNames(one.options(), other.options())) {
     const bool has_first = one.options().contains(name);
     clauses.push_back(has_first && other.options().contains(name)
-                          ? absl::StrCat(name, " is ", one.options().at(name), " at ", first, ", but ",
-                                         other.options().at(name), " at ", second)
+                          ? absl::StrCat(name, " is ", one.options().at(name), " on ", first, ", but ",
+                                         other.options().at(name), " on ", second)
                           : absl::StrCat(has_first ? first : second, " has ", name, ", but ",
                                          has_first ? second : first, " does not"));
   }
   for (const std::string& name : DifferingNames(one.users(), other.users())) {
     const bool has_first = one.users().contains(name);
-    clauses.push_back(
-        has_first && other.users().contains(name)
-            ? absl::StrCat("the user ", name, " has other passwords or roles at ", first, " than at ", second)
-            : absl::StrCat(has_first ? first : second, " has the user ", name, ", but ",
-                           has_first ? second : first, " does not"));
+    clauses.push_back(has_first && other.users().contains(name)
+                          ? absl::StrCat("the user ", name, " has different passwords or roles on ", first,
+                                         " than on ", second)
+                          : absl::StrCat(has_first ? first : second, " has the user ", name, ", but ",
+                                         has_first ? second : first, " does not"));
   }
   if (clauses.size() > kDifferencesMax) clauses.resize(kDifferencesMax);
   return clauses;

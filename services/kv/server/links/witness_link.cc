@@ -32,11 +32,12 @@ absl::Status Unfit(absl::string_view why) {
 absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   const std::string reason = absl::CHexEscape(ErrorReason(error));
   if (reason == reasons::kConditionFailed) return absl::AbortedError("has a newer record");
-  if (reason == reasons::kPlainText) return Unfit("uses TLS, but this node does not; use TLS at all three");
+  if (reason == reasons::kPlainText)
+    return Unfit("uses TLS, but this node does not; use TLS on both nodes and the witness");
   if (absl::IsUnauthenticated(error) || absl::IsPermissionDenied(error)) {
-    return Unfit(absl::StrCat(
-        "denies access to this node (", reason,
-        "); give it the output of 'lamppost secret witness' or the nodes' authority, and --as-witness"));
+    return Unfit(absl::StrCat("denies access to this node (", reason,
+                              "); give it the output of 'lamppost secret witness' or a certificate from the "
+                              "nodes' CA, and --as-witness"));
   }
   if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
   if (absl::StrContains(error.message(), reasons::kCertificateOfAnother)) {
@@ -49,10 +50,10 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   if (!CauseOfUnavailability(error.message()) &&
       absl::StrContains(absl::AsciiStrToLower(error.message()), "ssl"))
     return Unfit(
-        "fails the TLS handshake; give it the output of 'lamppost secret witness', or a valid certificate of "
-        "the nodes' authority");
+        "fails the TLS handshake; give it the output of 'lamppost secret witness', or a valid certificate "
+        "from the nodes' CA");
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
-    return absl::UnavailableError(cause ? absl::StrCat("does not answer: ", cause) : "does not answer");
+    return absl::UnavailableError(cause ? absl::StrCat("does not respond: ", cause) : "does not respond");
   return Unfit("is not a lamppost-kv; set --witness to the --port of one");
 }
 
@@ -98,11 +99,11 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
   if (!status.peers().empty())
     return Unfit("has the members of a cluster in its store; restart it with an empty data directory");
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)
-    return Unfit("rejects writes, because its disk is full; free some space there");
+    return Unfit("rejects writes, because its disk is full; free some disk space there");
   if (status.has_write_refusal() || !status.damage().empty())
     return Unfit(
-        "rejects writes or is damaged; once 'lamppost status' shows both nodes in sync, restart it with an "
-        "empty data directory");
+        "rejects writes or has a corrupt store; once 'lamppost status' shows both nodes in sync, restart it "
+        "with an empty data directory");
   return status.incarnation() == 0 ? Unfit("is still starting") : absl::OkStatus();
 }
 
@@ -271,7 +272,7 @@ void WitnessLink::Send(const WitnessCall& call, WitnessCaller caller, uint64_t n
     channel_.reset();
     return options_.on_answer(
         {.id = call.id,
-         .status = Unfit("is not asked, because this node's certificate has expired; renew it")});
+         .status = Unfit("is not contacted, because this node's certificate has expired; renew it")});
   }
   FollowAuthorities(now_ms);
   ChooseChannel(has_failed, now_ms);

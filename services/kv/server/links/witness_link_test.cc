@@ -32,7 +32,7 @@ TEST(WitnessLinkTest, AcceptsOnlyAThirdNodeThatRunsAsAWitness) {
               HasSubstr("--as-witness"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_write_refusal(v1::WRITE_REFUSAL_DISK_FULL); }),
               HasSubstr("is full"));
-  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_damage("a block"); }), HasSubstr("damaged"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_damage("a block"); }), HasSubstr("corrupt"));
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_incarnation(0); }), HasSubstr("starting"));
 }
 

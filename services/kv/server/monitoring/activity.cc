@@ -56,7 +56,7 @@ std::string PeerName(const v1::PeerStatus& peer) {
 
 absl::string_view WhyUnreachable(const v1::PeerStatus& peer) {
   const absl::string_view detail = peer.detail();
-  if (detail.empty()) return "it is connected, but does not answer";
+  if (detail.empty()) return "it is connected, but does not respond";
   // gRPC wraps the cause in several layers that say nothing new.
   return absl::StartsWith(detail, "failed to connect to all addresses") &&
                  absl::StrContains(detail, "Connection refused")
@@ -97,7 +97,7 @@ void ActivityLog::Observe(const v1::StatusResponse& status, uint64_t unix_ms) {
     Report(v1::SEVERITY_WARNING,
            absl::StrCat("the node was stalled for ", RoughDuration(pause_ms),
                         status.has_redis() ? "; unless SLOWLOG shows a large command, " : "; ",
-                        "check its disk, its memory and its processors"));
+                        "check its disk, its memory and its CPU load"));
     judges_from_ms_ = now_ms_ + kSilenceMsMax;
   }
   ObserveNode(status);
@@ -144,7 +144,7 @@ void ActivityLog::ObserveCatchUp(const v1::PeerStatus& peer, PeerHistory* histor
     const bool is_notable =
         std::exchange(history->was_away, false) || catch_up->bytes >= kNotableCatchUpBytes;
     if (is_notable && !std::exchange(catch_up->is_reported, true))
-      Report(v1::SEVERITY_INFO, absl::StrCat("the catch-up of ", PeerName(peer), " has begun"));
+      Report(v1::SEVERITY_INFO, absl::StrCat("the catch-up of ", PeerName(peer), " has started"));
   }
   if (!catch_up || now_ms_ - catch_up->progress_ms < kCatchUpPauseMs) return;
   const bool is_done = peer.state() == v1::PEER_STATE_LIVE;
@@ -153,8 +153,8 @@ void ActivityLog::ObserveCatchUp(const v1::PeerStatus& peer, PeerHistory* histor
   if (!ended.is_reported) return;
   Report(v1::SEVERITY_INFO,
          absl::StrCat("the catch-up of ", PeerName(peer),
-                      is_done ? " has ended: " : " was interrupted: ", RoundedByteSize(ended.bytes), " in ",
-                      RoughDuration(ended.progress_ms - ended.began_ms)));
+                      is_done ? " has finished: " : " was interrupted: ", RoundedByteSize(ended.bytes),
+                      " in ", RoughDuration(ended.progress_ms - ended.began_ms)));
 }
 
 void ActivityLog::ObserveDivergence(const v1::PeerStatus& peer, PeerHistory* history) {
@@ -186,8 +186,9 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
   if (now_ms_ - sampled_ms_ < kSampleMs && !is_first) return;
   if (status.disk().nearly_full() == std::exchange(is_disk_nearly_full_, status.disk().nearly_full())) return;
   Report(is_disk_nearly_full_ ? v1::SEVERITY_WARNING : v1::SEVERITY_INFO,
-         absl::StrCat(is_disk_nearly_full_ ? "the disk is nearly full: " : "the disk has room again: ",
-                      RoundedByteSize(status.disk().free_bytes()), " are free"));
+         absl::StrCat(
+             is_disk_nearly_full_ ? "the disk is nearly full: " : "the disk has enough free space again: ",
+             RoundedByteSize(status.disk().free_bytes()), " are free"));
 }
 
 void ActivityLog::ObservePair(const v1::PairStatus& pair) {

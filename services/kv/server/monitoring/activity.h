@@ -50,7 +50,7 @@ class ActivityLog {
   struct PeerHistory {
     uint64_t answered_ms = 0;  // Or when the peer became known.
     bool is_lost = false;      // It was reported as unreachable, and not as back yet.
-    bool was_away = true;      // Since its latest catch-up.
+    bool was_away = false;     // It was reported as unreachable since its latest catch-up.
     bool is_diverged = false;
     uint64_t catch_up_bytes_sent = 0;
     std::optional<CatchUp> catch_up;

@@ -79,10 +79,10 @@ TEST_F(ActivityTest, LogsALostPeerItsReturnAndItsCatchUpOnceEach) {
   answers_ = true;
   peer_->set_state(v1::PEER_STATE_CATCHING_UP);
   peer_->set_catch_up_bytes_sent(100);
-  EXPECT_EQ(Pass(5000), (Lines{"peer B is back after 1m20s", "the catch-up of peer B has begun"}));
+  EXPECT_EQ(Pass(5000), (Lines{"peer B is back after 1m20s", "the catch-up of peer B has started"}));
   peer_->set_state(v1::PEER_STATE_LIVE);
   peer_->set_catch_up_bytes_sent(300);
-  EXPECT_EQ(Pass(60'000), Lines{"the catch-up of peer B has ended: 300 B in 5s"});
+  EXPECT_EQ(Pass(60'000), Lines{"the catch-up of peer B has finished: 300 B in 5s"});
   peer_->set_catch_up_bytes_sent(400);
   EXPECT_EQ(Pass(10'000), Lines()) << "a relayed write";
 }
@@ -94,7 +94,7 @@ TEST_F(ActivityTest, DoesNotBlameThePeersForItsOwnStall) {
   answers_ = true;
   EXPECT_EQ(Pass(10'000), Lines());
   answers_ = false;
-  EXPECT_EQ(Pass(3000), Lines{"peer B is unreachable: it is connected, but does not answer"});
+  EXPECT_EQ(Pass(3000), Lines{"peer B is unreachable: it is connected, but does not respond"});
 }
 
 TEST_F(ActivityTest, LogsConflictsAsOneCountPerMinute) {

@@ -7,7 +7,7 @@ namespace lamppost::kv {
 
 MetricFamilies BackupMetrics::Collect() const {
   MetricFamilyBuilder saved(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_timestamp_seconds",
-                            "When the newest backup was saved, in seconds since 1970; 0: there is none.");
+                            "Time of the newest backup, in Unix time; 0 if there is no backup.");
   MetricFamilyBuilder failed(prometheus::MetricType::Gauge, "lamppost_kv_last_backup_failed",
                              "1 if the latest attempt to save a backup or to run its command has failed.");
   if (!directory_.empty()) {

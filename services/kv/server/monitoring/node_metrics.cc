@@ -59,10 +59,11 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
       .MoveTo(families);
   AddGauge(families, "lamppost_kv_converged", "1 if all members are connected and have equal data.",
            status.converged() ? 1 : 0);
-  AddGauge(families, "lamppost_kv_damaged_stores", "Damaged stores in the data directory, open or set aside.",
+  AddGauge(families, "lamppost_kv_damaged_stores",
+           "Corrupt stores in the data directory, open or quarantined.",
            status.set_aside_size() + (status.damage().empty() ? 0 : 1));
   AddGauge(families, "lamppost_kv_keys", "Keys with a value.", static_cast<double>(status.keys()));
-  AddGauge(families, "lamppost_kv_tombstones", "Tombstones that have not been collected yet.",
+  AddGauge(families, "lamppost_kv_tombstones", "Tombstones that have not been garbage collected yet.",
            static_cast<double>(status.tombstones()));
   AddGauge(families, "lamppost_kv_recounting", "1 while the node counts a collection again after a merge.",
            status.recounting() ? 1 : 0);
@@ -89,37 +90,39 @@ void AddPeers(const ReplicatorFacts& replicator, MetricFamilies* families) {
   health.MoveTo(families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_given_up",
-      "1 while the node cleans up without waiting for the absent peer.",
+      "1 while garbage collection does not wait for the absent peer.",
       [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(peer.given_up() ? 1 : 0); }, families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_last_answer_age_seconds",
-      "Time since the last answer of the peer; missing if it has never answered.",
+      "Time since the last response from the peer; missing if the peer has never responded.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_last_answer_age() ? Number(Seconds(MsOf(peer.last_answer_age()))) : Number();
       },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_lag_keys",
-      "Keys whose current version the peer lacks, up to 10,000; missing if it has never answered.",
+      "Keys whose current version the peer is missing, up to 10,000; missing if the peer has never "
+      "responded.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_lag_keys() ? Number(static_cast<double>(peer.lag_keys())) : Number();
       },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_lag_counters",
-      "Largest difference of counters between this node and the peer; missing if it has never answered.",
+      "Largest difference of counters between this node and the peer; missing if the peer has never "
+      "responded.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return peer.has_last_answer_age() ? Number(static_cast<double>(peer.lag_counters())) : Number();
       },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_lag_seconds",
-      "How long the peer has lacked data that this node has.",
+      "Replication lag: how long the peer has been missing data that this node has.",
       [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(Seconds(MsOf(peer.lag()))); },
       families);
   AddOfPeers(
       replicator, MetricType::Gauge, "lamppost_kv_peer_clock_offset_seconds",
-      "How far the peer's wall clock is at least ahead of this node's; negative if it is behind.",
+      "Lower bound on how far the peer's wall clock is ahead of this node's; negative if it is behind.",
       [](const v1::PeerStatus& peer, const PeerFacts&) {
         return Number(static_cast<double>(SignedMsOf(peer.clock_offset())) / 1000);
       },
@@ -131,7 +134,7 @@ void AddPeers(const ReplicatorFacts& replicator, MetricFamilies* families) {
         return Number(static_cast<double>(facts.window_used_bytes));
       },
       families);
-  AddGauge(families, "lamppost_kv_peer_window_max_bytes", "Limit of unacknowledged data.",
+  AddGauge(families, "lamppost_kv_peer_window_max_bytes", "Limit on unacknowledged data.",
            static_cast<double>(replicator.window_bytes));
 }
 
@@ -192,7 +195,7 @@ void AddStability(const ReplicatorFacts& replicator, MetricFamilies* families) {
   AddGauge(families, "lamppost_kv_stable", "Counter up to which all writes are durable at every member.",
            static_cast<double>(status.stable()));
   AddGauge(families, "lamppost_kv_stable_lag_seconds",
-           "How long a member has lacked durable data that this node has.",
+           "How long a member has been missing durable data that this node has.",
            Seconds(replicator.stable_lag_ms));
   MetricFamilyBuilder blocked_by(
       MetricType::Gauge, "lamppost_kv_stable_blocked_by",
@@ -202,7 +205,7 @@ void AddStability(const ReplicatorFacts& replicator, MetricFamilies* families) {
                    {{"node", blocker.node_id().empty() ? blocker.address() : blocker.node_id()}});
   }
   blocked_by.MoveTo(families);
-  AddGauge(families, "lamppost_kv_gc_watermark", "Highest counter of a collected tombstone.",
+  AddGauge(families, "lamppost_kv_gc_watermark", "Highest counter of a garbage collected tombstone.",
            static_cast<double>(status.gc_watermark()));
 }
 
@@ -212,7 +215,7 @@ void AddConflicts(const ReplicatorFacts& replicator, MetricFamilies* families) {
              static_cast<double>(status.conflicts()));
   AddGauge(families, "lamppost_kv_ledger_entries", "Entries of the conflict ledger.",
            static_cast<double>(status.ledger_entries()));
-  AddGauge(families, "lamppost_kv_ledger_entries_max", "Limit of entries in the conflict ledger.",
+  AddGauge(families, "lamppost_kv_ledger_entries_max", "Limit on entries in the conflict ledger.",
            static_cast<double>(replicator.ledger_entries_max));
   AddGauge(families, "lamppost_kv_ledger_open", "Unresolved conflicts.",
            static_cast<double>(status.ledger_open()));
@@ -221,7 +224,7 @@ void AddConflicts(const ReplicatorFacts& replicator, MetricFamilies* families) {
            static_cast<double>(status.ledger_dropped()));
   AddGauge(families, "lamppost_kv_ledger_bytes", "Keys and values in the conflict ledger.",
            static_cast<double>(replicator.ledger_bytes));
-  AddGauge(families, "lamppost_kv_ledger_max_bytes", "Limit of keys and values in the conflict ledger.",
+  AddGauge(families, "lamppost_kv_ledger_max_bytes", "Limit on keys and values in the conflict ledger.",
            static_cast<double>(replicator.ledger_bytes_max));
 }
 
@@ -240,11 +243,12 @@ void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
   add(status.node_id());
   for (const v1::PeerStatus& peer : status.peers()) add(NameOf(peer));
   in_sync.MoveTo(families);
-  AddCounter(families, "lamppost_kv_pair_primaries_met_total",
-             "How often this node, as a primary, has met another one after a cut.",
-             static_cast<double>(pair.primaries_met()));
+  AddCounter(
+      families, "lamppost_kv_pair_primaries_met_total",
+      "How often this node, as a primary, has found another primary after a network partition (split brain).",
+      static_cast<double>(pair.primaries_met()));
   AddCounter(families, "lamppost_kv_pair_undone_keys_total",
-             "Keys whose unacknowledged writes this node has undone as a former primary.",
+             "Keys whose unacknowledged writes this node has rolled back as a former primary.",
              static_cast<double>(pair.undone_keys()));
   AddGauge(families, "lamppost_kv_pair_witness", "1 if this node has a witness.",
            pair.witness().url().empty() ? 0 : 1);
@@ -252,7 +256,7 @@ void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
            "1 if the witness would let either node serve without the other.",
            pair.has_witness() && pair.witness().problem().empty() ? 1 : 0);
   AddGauge(families, "lamppost_kv_pair_witness_answers",
-           "1 if the latest call to the witness has succeeded, and the witness is fit for its task.",
+           "1 if the latest call to the witness has succeeded, and the witness is usable.",
            pair.witness().answers() ? 1 : 0);
 }
 
@@ -267,7 +271,7 @@ void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
   AddCounter(families, "lamppost_kv_record_cache_misses_total", "Records that were read from RocksDB.",
              static_cast<double>(facts.record_cache.misses));
   add("lamppost_kv_rocksdb_block_cache_bytes", "RocksDB's block cache.", facts.block_cache_bytes);
-  add("lamppost_kv_rocksdb_block_cache_max_bytes", "Limit of RocksDB's block cache.",
+  add("lamppost_kv_rocksdb_block_cache_max_bytes", "Limit on RocksDB's block cache.",
       facts.block_cache_bytes_max);
   add("lamppost_kv_rocksdb_memtable_bytes", "RocksDB's memtables.", facts.memtable_bytes);
   add("lamppost_kv_rocksdb_table_reader_bytes", "Memory of open tables outside the block cache.",
@@ -291,9 +295,10 @@ void AddReplicator(const ReplicatorFacts& replicator, MetricFamilies* families) 
   AddStability(replicator, families);
   AddConflicts(replicator, families);
   if (replicator.status.has_pair()) AddPrimary(replicator.status, families);
-  AddGauge(families, "lamppost_kv_held_replies", "Writes that are done here and wait for other members.",
+  AddGauge(families, "lamppost_kv_held_replies",
+           "Writes that are complete on this node and are waiting for other members.",
            static_cast<double>(replicator.held_replies));
-  AddGauge(families, "lamppost_kv_held_replies_max", "Limit of writes that wait for other members.",
+  AddGauge(families, "lamppost_kv_held_replies_max", "Limit on writes that wait for other members.",
            static_cast<double>(replicator.held_replies_max));
   AddRocksDb(replicator.rocksdb, families);
 }
@@ -323,18 +328,18 @@ void AddQueues(const ServerFacts& server, MetricFamilies* families) {
     AddGauge(families, name, help, static_cast<double>(value));
   };
   add("lamppost_kv_queued_writes", "Writes that wait for the next commit.", server.queued_writes);
-  add("lamppost_kv_queued_writes_max", "Limit of waiting writes.", server.queued_writes_max);
+  add("lamppost_kv_queued_writes_max", "Limit on waiting writes.", server.queued_writes_max);
   add("lamppost_kv_queued_bytes", "Keys and values of the writes that wait for the next commit.",
       server.queued_bytes);
-  add("lamppost_kv_queued_max_bytes", "Limit of waiting keys and values.", server.queued_bytes_max);
+  add("lamppost_kv_queued_max_bytes", "Limit on waiting keys and values.", server.queued_bytes_max);
   AddCounter(families, "lamppost_kv_overloaded_writes_total", "Writes rejected because the queue was full.",
              static_cast<double>(server.overloaded));
   add("lamppost_kv_watches", "Open watches.", server.watches);
-  add("lamppost_kv_watches_max", "Limit of open watches.", server.watches_max);
+  add("lamppost_kv_watches_max", "Limit on open watches.", server.watches_max);
   add("lamppost_kv_bulk_streams", "Open bulk writes.", server.bulk_streams);
-  add("lamppost_kv_bulk_streams_max", "Limit of open bulk writes.", server.bulk_streams_max);
-  add("lamppost_kv_bulk_bytes", "Unanswered batches of bulk writes.", server.bulk_bytes);
-  add("lamppost_kv_bulk_max_bytes", "Limit of unanswered batches.", server.bulk_bytes_max);
+  add("lamppost_kv_bulk_streams_max", "Limit on open bulk writes.", server.bulk_streams_max);
+  add("lamppost_kv_bulk_bytes", "Batches of bulk writes that have no response yet.", server.bulk_bytes);
+  add("lamppost_kv_bulk_max_bytes", "Limit on batches that have no response yet.", server.bulk_bytes_max);
 }
 
 }  // namespace

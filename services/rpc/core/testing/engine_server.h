@@ -38,8 +38,8 @@ inline Registry::FunctionPtr MakeFunction(FunctionSpec spec) {
   return function;
 }
 
-// Returns the functions once (two run at a time, one waits), again (idempotent), killable, and serial
-// (idempotent; one runs at a time, four wait).
+// Returns a registry with four functions: "once" (two run at a time, one waits), "again" (the same, but
+// idempotent), "killable" (killed when abandoned), and "serial" (idempotent; one runs at a time, four wait).
 inline std::shared_ptr<const Registry> TestRegistry() {
   auto registry = std::make_shared<Registry>();
   FunctionSpec once;
@@ -104,8 +104,9 @@ class EngineServer {
     Collect();
   }
 
-  // Step applies the oldest operation and delivers the answer (kDelivered) or loses it (kLost), or applies
-  // nothing and reports a damaged record (kDamage).
+  // Step processes the oldest pending operation. With kDelivered, it applies the operation and delivers the
+  // result. With kLost, it applies the operation but reports an error. With kDamage, it applies nothing and
+  // reports a corrupt record.
   enum class AnswerIs { kDelivered, kLost, kDamage };
   void Step(AnswerIs answer_is = AnswerIs::kDelivered) {
     const NumberedOperation operation = operations_.front();
@@ -132,14 +133,14 @@ class EngineServer {
     return operation;
   }
   void ReverseOperations() { std::reverse(operations_.begin(), operations_.end()); }
-  // From now on, all operations but reads fail with this error, and have no effect. OK ends that.
+  // Makes all later operations except reads fail with this error, without effect. Pass OK to stop that.
   void FailWrites(absl::Status error) { write_error_ = std::move(error); }
-  // Continues until the store has answered everything.
+  // Runs Step until no operation is pending.
   void Settle() {
     Collect();
     while (!operations_.empty()) Step();
   }
-  // Lets time pass in steps of at most step_ms_max, while the store answers.
+  // Advances time in steps of at most step_ms_max, and completes all store operations after each step.
   void Pass(uint64_t duration_ms, uint64_t step_ms_max = 50) {
     for (const uint64_t end_ms = now_.steady_ms + duration_ms; now_.steady_ms < end_ms;) {
       const uint64_t step_ms = std::min(step_ms_max, end_ms - now_.steady_ms);
@@ -199,7 +200,7 @@ class EngineServer {
   Times now_{1000, kWallMs};
   CallerId next_caller_ = 1;
   absl::Status write_error_;
-  std::deque<NumberedOperation> operations_;  // On their way to the table.
+  std::deque<NumberedOperation> operations_;  // Submitted, but not yet applied to the table.
   std::vector<EngineOutput::Start> starts_;
   std::vector<RunId> kills_;
   std::vector<RunReport> reports_;
