@@ -206,7 +206,7 @@ absl::Status Lock::CheckExactness() {
   if (node.shape() == v1::SHAPE_WITNESS) return WitnessRefusal(result.node);
   if (node.shape() != v1::SHAPE_PAIR) {
     return NotExact(
-        absl::StrCat(result.node, " belongs to a cluster; use a pair, or start a single node with --pair"));
+        absl::StrCat(result.node, " belongs to a cluster; use a pair, or start a single node with --pair and --id"));
   }
   if (options_.inexact == InexactLock::kAllow) return absl::OkStatus();
   if (!node.peers().empty() && node.pair().witness().url().empty())

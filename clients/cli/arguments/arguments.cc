@@ -659,7 +659,7 @@ ParsedArguments Help(const std::vector<std::string>& topic) {
   }
   parsed.output = HelpText(*verb, HelpColumns());
   if (!topic.empty())
-    absl::StrAppend(&parsed.output, "\n'lamppost help' shows the options of all commands.\n");
+    absl::StrAppend(&parsed.output, "\n'lamppost help' shows the global options.\n");
   return parsed;
 }
 

@@ -600,7 +600,7 @@ class FindingSearch {
   }
 
   void AddWitnessProblem(const kv::v1::WitnessStatus& witness) {
-    Add(section::kWitness, {witness.problem(), "Do not stop either node."});
+    Add(section::kWitness, {witness.problem(), "Fix the witness, and do not stop either node until then."});
   }
 
   void FindUnreadyFailover(const kv::v1::StatusResponse& status) {
@@ -917,9 +917,13 @@ std::string NextStep(const Verdict& verdict) {
   const bool awaits_peer = verdict.serving.empty() && !verdict.waiting.empty() &&
                            (is_peer_down || absl::StrContains(advice, section::kCut));
   if (!awaits_peer) return Printable(advice) + "\n";
+  const bool has_witness_problem =
+      std::any_of(verdict.findings.begin(), verdict.findings.end(),
+                  [](const auto& finding) { return absl::StrContains(finding.advice, section::kWitness); });
   const std::string step =
       is_peer_down && verdict.waiting.size() == 1
-          ? absl::StrCat("Bring the other node back. Only if it is permanently lost, run ",
+          ? absl::StrCat(has_witness_problem ? "If the witness is down, restart it first; that may be enough. " : "",
+                         "Bring the other node back. Only if it is permanently lost, run ",
                          ForceCommand(verdict.waiting.front()), ".")
           : "Reconnect the nodes. If one node is permanently lost, force a failover to the other.";
   return Printable(WithSection(step, section::kNoService)) + "\n";

@@ -217,7 +217,7 @@ absl::StatusOr<std::unique_ptr<ScenarioRunner>> ScenarioRunner::Open(Context* co
   if (directory.entries().size() < kScenarioNodes) {
     return FailedPrecondition(
         reasons::kTooFewMembers,
-        absl::StrCat("this scenario needs three members, but there are only ", directory.entries().size(),
+        absl::StrCat("this scenario needs three members, but the cluster has only ", directory.entries().size(),
                      "; for a pair with a witness, run 'lamppost scenario failover'"));
   }
   std::unique_ptr<ScenarioRunner> runner = OfFirst(kScenarioNodes, context, directory);

@@ -578,7 +578,8 @@ absl::Status CheckIdIsGiven(const Flags& flags) {
       flags.as_witness ? "W" : "A",
       flags.as_witness
           ? ""
-          : absl::StrCat(". To keep the data of a node that ran without --id, use --id ", kDefaultNodeId)));
+          : absl::StrCat(". To keep the data of a node that ran without --id, use --id ", kDefaultNodeId,
+" from now on")));
 }
 
 absl::StatusOr<Settings> Check(Flags flags) {

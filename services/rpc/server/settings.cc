@@ -86,7 +86,7 @@ void Declare(CLI::App* app, Flags* flags) {
 
   app->option_defaults()->group("Experiments");
   app->add_flag("--enable-faults", flags->enable_faults, "Allow clients to inject faults into calls");
-  DeclareServerFlags(app, "loopback alone, or every interface with TLS", &flags->server);
+  DeclareServerFlags(app, "only loopback, or every interface with TLS", &flags->server);
 }
 
 absl::StatusOr<uint64_t> ParseRetention(const std::string& text) {

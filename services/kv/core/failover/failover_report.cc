@@ -109,7 +109,7 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
     return;
   logged_problem_ = problem;
   if (problem.empty()) return Log("automatic failover is ready: the witness's record names both nodes");
-  Log(absl::StrCat("the loss of a node could stop the service: ", problem), Severity::kWarning);
+  Log(absl::StrCat("a further failure could stop the service: ", problem), Severity::kWarning);
 }
 
 // Returns the data loss that an operator has to accept, if any. Two new stores that are only waiting for the

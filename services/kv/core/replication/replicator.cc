@@ -32,11 +32,11 @@ absl::Status CheckShape(Shape stored, Shape wanted, const Membership& members) {
       reasons::kShapeMismatch,
       stored == Shape::kPair
           ? "the data belongs to a pair, but the options describe a cluster; add the pair's --witness, or "
-            "--pair if it has none, or move the data to a new cluster with 'lamppost dump' and 'lamppost "
-            "load'"
+            "--pair and --id if it has none. For a new, empty cluster, use another --id or --data-dir; "
+            "'lamppost dump' and 'lamppost load' can then copy the data"
           : "the data belongs to a cluster with peers, but --pair, --witness or --redis-port describes a "
-            "pair; "
-            "remove those options, or move the data to a new pair with 'lamppost dump' and 'lamppost load'");
+            "pair; remove those options. For a new, empty pair, use another --id or --data-dir; "
+            "'lamppost dump' and 'lamppost load' can then copy the data");
 }
 
 // Returns why the node needs a new incarnation, or null.
