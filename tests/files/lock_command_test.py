@@ -8,6 +8,7 @@ import pty
 import select
 import signal
 import subprocess
+import time
 import unittest
 
 from tests.support import nodes
@@ -16,6 +17,8 @@ CLI = nodes.PROGRAMS.cli
 CONDITION_FAILED, NOT_ACQUIRED, LOST = 6, 75, 76
 # Prints its process group once it has a child that ignores SIGTERM.
 STUBBORN = "(trap '' TERM; echo $$; exec sleep 600) & "
+LEFTOVERS_S = 60  # How long `lock` waits for the processes that outlast the command.
+WAITING = "while waiting for"
 
 
 def is_running(group):
@@ -30,7 +33,7 @@ def is_running(group):
 
 def setUpModule():
     # The programs would inherit it if the caller of this test ignored them.
-    for number in signal.SIGHUP, signal.SIGINT, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU:
+    for number in signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU:
         if signal.getsignal(number) == signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)
 
@@ -64,6 +67,16 @@ class CommandTest(unittest.TestCase):
         self.assertEqual(process.returncode, exit_code, err)
         return out + err
 
+    def read_error(self, process):
+        self.assertTrue(select.select([process.stderr], [], [], nodes.TIMEOUT_S)[0])
+        return process.stderr.readline()
+
+    @contextlib.contextmanager
+    def without_the_long_wait(self):
+        began = time.monotonic()
+        yield
+        self.assertLess(time.monotonic() - began, LEFTOVERS_S - 10)
+
     def is_taken(self):
         return self.node.json("get", self.name, exit_codes=(0, 1))["found"]
 
@@ -94,31 +107,71 @@ class LockCommandTest(CommandTest):
             self.assertIn("no longer held", error)
         self.node.cli("get", "job", exit_codes=(1,))
 
-    def test_ends_the_rest_of_the_group_before_the_release(self):
-        holder = self.lock(STUBBORN + "read line", "--ttl", "6s")
-        group = int(holder.stdout.readline())
-        print(file=holder.stdin, flush=True)
-        nodes.wait_for("the release", lambda: not self.is_taken())
-        self.assertFalse(is_running(group))
-
     def test_lets_a_filter_pass_on_the_rest_of_the_output(self):
         holder = self.start("lock", self.name, "--", "bash", "-c", "exec > >(sleep 0.1; cat); echo last")
         self.assertEqual(self.finish(holder, 0), "last\n")
 
-    def test_also_ends_a_group_that_the_command_has_started_but_no_daemon(self):
+    def test_holds_the_lock_until_a_filter_has_finished(self):
+        # The filter waits for its input, and then needs the lock.
+        script = "exec 3<&0; echo dump > >(echo $BASHPID; read line <&3; lamppost put upload $(cat) --guard); exit 42"
+        holder = self.start("lock", self.name, "--", "bash", "-c", script)
+        pid = int(holder.stdout.readline())
+        self.assertIn(f"{WAITING} bash (pid {pid})", self.read_error(holder))
+        self.assertNotIn("SIG", self.finish(holder, 42))
+        self.assertEqual(self.node.cli("get", "upload"), "dump\n")
+        self.assertFalse(self.is_taken())
+
+    def test_a_signal_ends_the_wait_for_the_rest_of_the_group(self):
+        for number in signal.SIGTERM, signal.SIGINT, signal.SIGQUIT:
+            with self.subTest(number.name), self.without_the_long_wait():
+                holder = self.lock(STUBBORN + "exit 42", "--ttl", "6s")
+                group = int(holder.stdout.readline())
+                self.assertIn(WAITING, self.read_error(holder))
+                holder.send_signal(number)
+                nodes.wait_for("the release", lambda: not self.is_taken())
+                self.assertFalse(is_running(group))
+                self.assertRegex(self.finish(holder, 42), rf"(?s)sent {number.name} to .*sent SIGKILL to sleep \(pid")
+
+    def test_does_not_wait_long_after_an_earlier_signal(self):
+        for receiver, trap, exit_code in ("$PPID", "trap 'exit 42' TERM", 42), ("$$", ":", 128 + signal.SIGTERM):
+            with self.subTest(receiver), self.without_the_long_wait():
+                holder = self.lock(STUBBORN + f"{trap}; read line; kill {receiver}; wait", "--ttl", "6s")
+                holder.stdout.readline()
+                self.assertIn("sent SIGKILL to sleep (pid", self.finish(holder, exit_code))
+
+    def test_a_lost_lock_ends_the_wait_for_the_rest_of_the_group(self):
+        with self.without_the_long_wait():
+            holder = self.lock(STUBBORN + "exit", "--ttl", "6s")
+            self.assertIn(WAITING, self.read_error(holder))
+            self.node.cli("del", self.name)
+            self.assertIn("the lock is lost; sent SIGKILL to sleep (pid", self.finish(holder, LOST))
+
+    def test_a_full_pipe_delays_neither_the_kill_nor_the_exit(self):
+        holder = self.lock(STUBBORN + "(trap '' TERM; exec yes >&2) & read line", "--ttl", "6s")
+        group = int(holder.stdout.readline())
+        with open(f"/proc/{holder.pid}/fd/2", "wb") as pipe:
+            nodes.wait_for("a full pipe", lambda: not select.select([], [pipe], [], 0)[1])
+        holder.terminate()
+        self.assertEqual(holder.wait(nodes.TIMEOUT_S), 128 + signal.SIGTERM)
+        self.assertEqual((is_running(group), self.is_taken()), (False, False))
+
+    def test_also_waits_for_a_group_that_the_command_has_started_but_for_no_daemon(self):
         holder = self.lock("""timeout 600 sh -c 'echo $PPID; exec sleep 600' & read line
                               setsid sh -c 'echo $$; exec sleep 600 >&- 2>&-' & read line""")
         group = int(holder.stdout.readline())
         print(file=holder.stdin, flush=True)
         daemon = int(holder.stdout.readline())
         self.addCleanup(os.kill, daemon, signal.SIGKILL)
-        self.finish(holder, 1)
+        print(file=holder.stdin, flush=True)
+        self.assertRegex(self.read_error(holder), rf"{WAITING} timeout \(pid {group}\), sleep \(pid \d+\)$")
+        holder.terminate()
+        self.finish(holder, 0)
         self.assertEqual((is_running(group), is_running(daemon)), (False, True))
 
     def test_a_deleted_lock_sends_sigterm_first(self):
         holder = self.lock("trap 'echo stopping; exit' TERM; lamppost del $LAMPPOST_LOCK_NAME; sleep 600 & wait",
                            "--ttl", "15s")
-        self.assertRegex(self.finish(holder, LOST), "stopping\n.*deleted or replaced")
+        self.assertRegex(self.finish(holder, LOST), "(?s)stopping\n.*lost; sent SIGTERM.*deleted or replaced")
 
     def test_a_lock_without_renewals_stops_the_group(self):
         holder = self.lock(STUBBORN + "wait", "--ttl", "4s")
@@ -215,6 +268,30 @@ class TerminalTest(CommandTest):
             self.type(line + "\n", "42\r")
             self.type("\x03", "> ")
             self.assertFalse(self.is_taken())
+
+    def test_ctrl_c_ends_the_wait_for_the_rest_of_the_group(self):
+        with self.without_the_long_wait():
+            self.type(f"lamppost lock {self.name} -- sh -c 'sleep 600 & exit 42'; echo code$?\n", WAITING)
+            self.type("\x1a\x03", "sent SIGTERM to sleep")
+            self.type("", "code42")
+
+    def test_does_not_wait_long_after_a_key_that_only_the_command_has_handled(self):
+        script = 'trap "exit 1" INT QUIT; sleep 600 & while read line; do echo $((line * 7)); done'
+        for key in "\x03", "\x1c":
+            with self.subTest(key), self.without_the_long_wait():
+                self.type(f"lamppost lock {self.name} -- sh -c '{script}'\n6\n", "42")
+                self.type("\x1a", "Stopped")  # Shows that `lock` has finished starting the command.
+                self.type("fg\n7\n", "49\r")
+                self.type(key, "sent SIGTERM to sleep")
+                self.type("echo code$?\n", "code1")
+
+    def test_the_group_ends_with_a_killed_holder(self):
+        self.type(f"lamppost lock {self.name} -- sh -c 'echo group$((6 * 7)) $$ $PPID .; exec sleep 600'\n", "group42")
+        while b"." not in self.unread:
+            self.unread += os.read(self.terminal, 4096)
+        group, holder = map(int, self.unread.split()[:2])
+        os.kill(holder, signal.SIGKILL)
+        nodes.wait_for("the end of the group", lambda: not is_running(group))
 
 
 class RefusalTest(CommandTest):

@@ -6,6 +6,7 @@ import os
 import pathlib
 import queue
 import re
+import shutil
 import subprocess
 import threading
 import unittest
@@ -17,6 +18,13 @@ from tests.support.servers import NodeWithRoles, wait_until_in_sync
 
 PAGE = pathlib.Path("docs/pair/recipes.md").read_text()
 FILES = dict(re.findall(r"(?ms)^```\w+ (\S+)\n(.*?)^```$", PAGE))
+# Like date(1), but takes the current time from the file `now`, and then creates the file `read`.
+FAKE_DATE = """
+now="$(cat now) UTC" && touch read
+words=(-d "$now")
+for word; do [ "${{words[-1]}}" = -d ] && words+=("$now $word") || words+=("$word"); done
+exec {date} "${{words[@]}}"
+"""
 
 
 def load(name, *functions):
@@ -73,25 +81,50 @@ class RecipesTest(PairTest):
         for name in FILES:
             self.assertIn(f'"{name}"', pathlib.Path(__file__).read_text())
 
-    def test_one_host_finishes_the_job_of_each_day(self):
-        folder = self.enterContext(temporary_folder())
-        (folder / "nightly.sh").write_text(FILES["nightly.sh"])
-        programs = {"report": "echo run >>runs; [ $(wc -l <runs) != 1 ]", "date": "cat today"}  # The first run fails.
+    def prepare_job(self, report):
+        """Returns a function that starts the nightly job on a host whose clock shows the time in the file `now`."""
+        self.folder = self.enterContext(temporary_folder())
+        (self.folder / "nightly.sh").write_text(FILES["nightly.sh"])
+        programs = {"report": f'echo "$1" >>runs; {report}', "date": FAKE_DATE.format(date=shutil.which("date"))}
         for name, text in programs.items():
-            (folder / name).write_text(f"#!/bin/sh\n{text}\n")
-            (folder / name).chmod(0o755)
+            (self.folder / name).write_text(f"#!/bin/bash\n{text}\n")
+            (self.folder / name).chmod(0o755)
         environment = {"LAMPPOST_NODE": self.addresses,
-                       "PATH": f"{folder}:{os.path.dirname(PROGRAMS.cli)}:{os.environ['PATH']}"}
+                       "PATH": f"{self.folder}:{os.path.dirname(PROGRAMS.cli)}:{os.environ['PATH']}"}
 
-        def run_host(_):
-            return subprocess.run(FILES["cron.sh"], shell=True, cwd=folder, env=environment, timeout=TIMEOUT_S,
-                                  check=False).returncode
+        def start_host(now):
+            (self.folder / "now").write_text(now)
+            host = self.enterContext(subprocess.Popen(FILES["cron.sh"], shell=True, cwd=self.folder, env=environment))
+            self.addCleanup(host.kill)
+            return host
 
-        for today, exit_codes, runs in ("2030-01-01", [1, 0, 0], 2), ("2030-01-02", [0, 0, 0], 3):
-            (folder / "today").write_text(today)
-            self.assertCountEqual(self.pool.map(run_host, range(3)), exit_codes)
-            self.assertEqual((folder / "runs").read_text(), "run\n" * runs)
-            self.assertEqual(self.client.get("nightly-report/done"), today)
+        return start_host
+
+    def runs(self):
+        return (self.folder / "runs").read_text().split()
+
+    def test_another_host_repeats_a_job_that_has_failed(self):
+        start_host = self.prepare_job("[ $(wc -l <runs) != 1 ]")
+        self.assertEqual([start_host("2030-01-01 22:00").wait(TIMEOUT_S) for _ in range(3)], [1, 0, 0])
+        self.assertEqual(self.runs(), ["2030-01-01"] * 2)
+
+    def test_hosts_agree_on_the_night_around_midnight(self):
+        start_host = self.prepare_job("")
+        for now in "2031-01-01 23:59", "2031-01-02 00:01", "2031-01-03 00:01", "2031-01-02 23:59":
+            self.assertEqual(start_host(now).wait(TIMEOUT_S), 0)
+        self.assertEqual(self.runs(), ["2031-01-01", "2031-01-02"])
+
+    def test_a_job_that_ends_on_the_next_day_runs_once_a_night(self):
+        start_host = self.prepare_job("")
+        hosts = []
+        with self.client.lock("nightly-report"):  # Like a long job, it keeps the hosts of two nights waiting.
+            for now in ["2032-01-01 22:00", "2032-01-02 22:00"] * 2:
+                hosts.append(start_host(now))
+                wait_for("the host to read its clock", (self.folder / "read").exists)
+                (self.folder / "read").unlink()
+            (self.folder / "now").write_text("2032-01-03 13:00")
+        self.assertEqual([host.wait(TIMEOUT_S) for host in hosts], [0] * 4)
+        self.assertCountEqual(self.runs(), ["2032-01-01", "2032-01-02"])
 
     def test_observers_follow_the_leader(self):
         lead, observe = load("leader.py", "lead", "observe")

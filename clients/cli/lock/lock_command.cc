@@ -1,4 +1,5 @@
 // The lock command.
+#include <poll.h>
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -9,11 +10,16 @@
 #include <cstdint>
 #include <cstring>
 #include <memory>
+#include <optional>
+#include <set>
 #include <string>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
 #include "clients/cli/arguments/lock_arguments.h"
 #include "clients/cli/context/context.h"
@@ -25,6 +31,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/rpc/functions/processes.h"
 
 namespace lamppost::cli {
 namespace {
@@ -34,8 +41,53 @@ constexpr int kExitCannotRun = 126;
 constexpr int kExitNotFound = 127;
 constexpr int kExitBySignal = 128;
 
-// A script's output may still be in a filter that the shell does not wait for, as after `exec > >(tee log)`.
+// How long the processes that outlast the command get to finish. A shell does not wait for a filter such as
+// the one in `dump | tee >(upload)`, which may still have much work to do.
+constexpr int64_t kLeftoversMs = 60'000;
+// The same after an interruption. The script's last output may still be in a filter, as after
+// `exec > >(tee log)`.
 constexpr int64_t kLingerMs = 1000;
+// A shorter wait for such processes is not reported, so that cron sends no mail for it.
+constexpr int64_t kQuietWaitMs = 3000;
+constexpr size_t kNamedProcessesMax = 10;
+
+bool IsInterruption(int signal) {
+  return signal == SIGTERM || signal == SIGINT || signal == SIGQUIT;
+}
+
+// Returns a text such as "gzip (pid 17), ssh (pid 18)".
+std::string NamesOfProcesses(const ProcessGroup& group) {
+  const std::vector<pid_t> processes = group.FindProcesses();
+  if (processes.empty()) return "the command's process group";
+  std::vector<std::string> names;
+  for (size_t i = 0; i < std::min(processes.size(), kNamedProcessesMax); ++i)
+    names.push_back(absl::StrCat(Printable(rpc::NameOf(processes[i])), " (pid ", processes[i], ")"));
+  if (names.size() < processes.size())
+    names.push_back(absl::StrCat("and ", processes.size() - names.size(), " more"));
+  return absl::StrJoin(names, ", ");
+}
+
+// Writes a few lines to standard error, in order. Each line has its own thread, so that a full pipe or a
+// stopped terminal never blocks the caller.
+class BackgroundNotices {
+ public:
+  void Add(absl::string_view text) {
+    const auto previous = std::exchange(last_, std::make_shared<absl::Notification>());
+    std::thread([previous, written = last_, line = absl::StrCat("lamppost: ", text, "\n")] {
+      if (previous != nullptr) previous->WaitForNotification();
+      pollfd err = {STDERR_FILENO, POLLOUT, 0};
+      while (write(STDERR_FILENO, line.data(), line.size()) < 0 && errno == EAGAIN) poll(&err, 1, -1);
+      written->Notify();
+    }).detach();
+  }
+  // Returns whether all lines were written within the timeout.
+  bool AwaitWritten(int64_t timeout_ms) const {
+    return last_ == nullptr || last_->WaitForNotificationWithTimeout(absl::Milliseconds(timeout_ms));
+  }
+
+ private:
+  std::shared_ptr<absl::Notification> last_;
+};
 
 // Receives the signals that the lock command forwards. Create it before any thread that does not block them.
 class SignalQueue {
@@ -101,6 +153,8 @@ class LockCommand {
     if (ending_signal_ == 0 && lock_.held()) exit_code = arguments_.command.empty() ? Hold() : RunCommand();
     // Errors are printed only now, because a full pipe must not delay the end of the command.
     const absl::Status released = lock_.Release();
+    while (!notices_.AwaitWritten(kLingerMs) && !is_interrupted_)
+      is_interrupted_ = signals_.NextEnding(0) != 0;
     if (ErrorReason(released) == reasons::kLockLost) {
       context_->Report(released);
       return kExitLockLost;
@@ -174,33 +228,65 @@ class LockCommand {
     return WEXITSTATUS(status);
   }
 
-  // | case                            | SIGTERM         | SIGKILL                                          |
-  // | the lock is lost                | at once         | after a fifteenth of the TTL, or at its deadline |
-  // | the command ends, others remain | after kLingerMs | a third of the TTL later                         |
+  // | case                          | SIGTERM            | SIGKILL                                          |
+  // | the lock is lost              | at once            | after a fifteenth of the TTL, or at its deadline |
+  // | processes outlast the command | after kLeftoversMs | a third of the TTL later                         |
+  // | the same, and an interruption | after kLingerMs    | a third of the TTL later                         |
   void Supervise(ProcessGroup* group) {
     const int64_t ttl_ms = arguments_.options.ttl_ms;
+    int64_t exit_ms = client::kNoDeadline;
     int64_t term_ms = client::kNoDeadline;
     int64_t kill_ms = client::kNoDeadline;
     bool has_sent_sigterm = false;  // Many programs skip their clean-up at a second one.
+    bool has_reported_wait = false;
     for (group->Update(); !group->has_ended(); group->Update()) {
       const int64_t now_ms = client_->time().NowMs();
+      const std::optional<int> status = group->wait_status();
+      if (group->has_seen_interrupt_key() ||
+          (status && WIFSIGNALED(*status) && IsInterruption(WTERMSIG(*status))))
+        is_interrupted_ = true;
       if (!lock_.held()) {
         term_ms = now_ms;
         kill_ms = std::min({kill_ms, now_ms + ttl_ms / 15, lock_.stop_deadline_ms()});
-      } else if (group->wait_status()) {
-        term_ms = std::min(term_ms, now_ms + kLingerMs);
+      } else if (status) {
+        exit_ms = std::min(exit_ms, now_ms);
+        term_ms = std::min(term_ms, now_ms + (is_interrupted_ ? kLingerMs : kLeftoversMs));
         kill_ms = term_ms + ttl_ms / 3;
+        if (!is_interrupted_ && now_ms - exit_ms >= kQuietWaitMs && !std::exchange(has_reported_wait, true)) {
+          notices_.Add(
+              absl::StrCat("the command has exited; holding the lock for up to a minute while waiting for ",
+                           NamesOfProcesses(*group)));
+        }
       }
       if (now_ms >= kill_ms) {
-        group->Signal(SIGKILL);
+        SignalAndReport(group, SIGKILL);
       } else {
-        if (now_ms >= term_ms && !std::exchange(has_sent_sigterm, true)) group->Signal(SIGTERM);
+        if (now_ms >= term_ms && !std::exchange(has_sent_sigterm, true)) SignalAndReport(group, SIGTERM);
         group->Resume();
       }
       const int signal = signals_.Next(check_interval_ms_);
-      if (signal != 0) group->Signal(signal);
+      if (signal != 0) Forward(group, signal);
       if (signal == SIGTERM) has_sent_sigterm = true;
     }
+  }
+
+  // Once the command has exited, its exit code cannot show that a signal has cut the remaining work short.
+  void Forward(ProcessGroup* group, int signal) {
+    if (IsInterruption(signal)) is_interrupted_ = true;
+    if (group->wait_status() && signal != SIGTSTP && signal != SIGWINCH) {
+      SignalAndReport(group, signal);
+    } else {
+      group->Signal(signal);
+    }
+  }
+
+  // Reports each kind of signal only once.
+  void SignalAndReport(ProcessGroup* group, int signal) {
+    if (!reported_signals_.insert(signal).second) return group->Signal(signal);
+    const std::string names = NamesOfProcesses(*group);
+    group->Signal(signal);
+    notices_.Add(absl::StrCat(lock_.held() ? "the command has left processes running" : "the lock is lost",
+                              "; sent SIG", sigabbrev_np(signal), " to ", names));
   }
 
   Context* const context_;
@@ -209,7 +295,10 @@ class LockCommand {
   const SignalQueue signals_;        // Before the client, which starts gRPC's threads.
   const std::unique_ptr<client::Client> client_;
   client::Lock lock_;
-  int ending_signal_ = 0;  // The signal that has ended the wait or the command.
+  int ending_signal_ = 0;        // The signal that has ended the wait or the command.
+  bool is_interrupted_ = false;  // This process or the command has got SIGTERM, SIGINT or SIGQUIT.
+  std::set<int> reported_signals_;
+  BackgroundNotices notices_;
 };
 
 }  // namespace

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -63,12 +64,9 @@ void DeliverPending(int signal) {
 }  // namespace
 
 ProcessGroup::~ProcessGroup() {
-  const pid_t foreground = needs_terminal_ ? tcgetpgrp(terminal_fd_) : -1;
-  if (foreground > 1 && (foreground == id_ || IsEmptyGroup(foreground))) {
-    tcsetpgrp(terminal_fd_, getpgrp());
-    if (wait_status_ && WIFSIGNALED(*wait_status_) && WTERMSIG(*wait_status_) == SIGINT && !has_sent_sigint_)
-      kill(0, SIGINT);
-  }
+  TakeTerminalBack();
+  const bool died_of_sigint = wait_status_ && WIFSIGNALED(*wait_status_) && WTERMSIG(*wait_status_) == SIGINT;
+  if (has_taken_terminal_back_ && died_of_sigint && !has_sent_sigint_) kill(0, SIGINT);
   for (const int fd : {terminal_fd_, lifeline_fds_[0], lifeline_fds_[1]}) {
     if (fd >= 0) close(fd);
   }
@@ -79,6 +77,14 @@ ProcessGroup::~ProcessGroup() {
 
 bool ProcessGroup::IsInForeground(pid_t group) const {
   return terminal_fd_ >= 0 && tcgetpgrp(terminal_fd_) == group;
+}
+
+void ProcessGroup::TakeTerminalBack() {
+  const pid_t foreground = needs_terminal_ ? tcgetpgrp(terminal_fd_) : -1;
+  if (foreground > 1 && (foreground == id_ || IsEmptyGroup(foreground))) {
+    tcsetpgrp(terminal_fd_, getpgrp());
+    has_taken_terminal_back_ = true;
+  }
 }
 
 int ProcessGroup::Start(std::vector<std::string> words, std::vector<std::string> environment,
@@ -112,10 +118,33 @@ int ProcessGroup::Start(std::vector<std::string> words, std::vector<std::string>
   while (read(error_fds[0], &error, sizeof(error)) < 0 && errno == EINTR) continue;
   close(error_fds[0]);
   if (error != 0 && id_ > 0) waitpid(id_, nullptr, 0);
+  if (error == 0 && terminal_fd_ >= 0) StartKeyListener();
   return error;
 }
 
+// While the program has the terminal, only its group gets the signals of Ctrl-C and Ctrl-\, and the program
+// may handle them and exit with any code. So a child of this process listens in that group. The listener
+// exits with 1 after such a signal, and with 0 after the SIGRTMIN of OnExit.
+void ProcessGroup::StartKeyListener() {
+  sigset_t all, before, awaited;
+  sigfillset(&all);
+  sigemptyset(&awaited);
+  for (const int signal : {SIGINT, SIGQUIT, SIGRTMIN}) sigaddset(&awaited, signal);
+  pthread_sigmask(SIG_SETMASK, &all, &before);
+  key_listener_ = fork();
+  if (key_listener_ == 0) {
+    // With a copy of the lifeline, the listener would keep the group alive after this process has died.
+    if (setpgid(0, id_) != 0 || syscall(SYS_close_range, 0, ~0U, 0) != 0) _exit(0);
+    int signal = 0;
+    while ((signal = sigwaitinfo(&awaited, nullptr)) < 0) continue;  // Returns the lowest number first.
+    _exit(signal == SIGINT || signal == SIGQUIT ? 1 : 0);
+  }
+  if (key_listener_ > 0) setpgid(key_listener_, id_);
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+}
+
 void ProcessGroup::Signal(int signal) {
+  if (signal == SIGTSTP && wait_status_) return;
   if (signal == SIGINT) has_sent_sigint_ = true;
   // Searches first, because a process of another session looks like a daemon once its parent has died.
   const std::map<pid_t, pid_t> others = FindOtherGroups();
@@ -127,20 +156,28 @@ void ProcessGroup::Signal(int signal) {
   }
 }
 
-std::map<pid_t, pid_t> ProcessGroup::FindOtherGroups() const {
+std::vector<pid_t> ProcessGroup::FindProcesses() const {
   std::error_code error;
   // The folder may be missing, or belong to another namespace.
   if (std::filesystem::read_symlink("/proc/self", error) != std::to_string(getpid())) return {};
-  std::map<pid_t, pid_t> sessions;
+  std::vector<pid_t> processes;
   for (const pid_t child : rpc::ChildrenOf(getpid())) {
     const bool is_daemon = getsid(child) != getsid(0) && !ending_groups_.contains(getpgid(child));
-    if (is_daemon) continue;
+    if (is_daemon || child == key_listener_) continue;
     std::vector<pid_t> family = rpc::DescendantsOf(child);
-    family.push_back(child);
+    family.insert(family.begin(), child);
     for (const pid_t process : family) {
-      const pid_t group = getpgid(process);
-      if (group > 1 && group != id_ && group != getpgrp()) sessions[group] = getsid(process);
+      if (getpgid(process) != getpgrp()) processes.push_back(process);
     }
+  }
+  return processes;
+}
+
+std::map<pid_t, pid_t> ProcessGroup::FindOtherGroups() const {
+  std::map<pid_t, pid_t> sessions;
+  for (const pid_t process : FindProcesses()) {
+    const pid_t group = getpgid(process);
+    if (group > 1 && group != id_ && group != getpgrp()) sessions[group] = getsid(process);
   }
   return sessions;
 }
@@ -163,11 +200,15 @@ void ProcessGroup::TieOnly(const std::map<pid_t, pid_t>& groups) {
 void ProcessGroup::Update() {
   int status = 0;
   for (pid_t child; (child = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;) {
+    if (child == key_listener_ && !WIFSTOPPED(status)) {
+      has_seen_interrupt_key_ = WIFEXITED(status) && WEXITSTATUS(status) == 1;
+      key_listener_ = 0;
+    }
     if (child != id_) continue;
     if (WIFSTOPPED(status)) {
       OnStop(WSTOPSIG(status));
     } else {
-      wait_status_ = status;
+      OnExit(status);
     }
   }
   if (wait_status_ && IsEmptyGroup(id_)) is_group_empty_ = true;
@@ -206,10 +247,18 @@ void ProcessGroup::OnStop(int signal) {
   if (wants_terminal && !IsInForeground(getpgrp())) absl::SleepFor(absl::Milliseconds(10));
 }
 
+// From now on, this process gets Ctrl-C itself. A shell's background processes ignore that signal.
+void ProcessGroup::OnExit(int status) {
+  wait_status_ = status;
+  TakeTerminalBack();
+  if (key_listener_ <= 0) return;
+  for (const int signal : {SIGRTMIN, SIGCONT}) kill(key_listener_, signal);
+}
+
 void ProcessGroup::Resume() {
   if (!is_stopped_) return;
   is_stopped_ = false;
-  if (needs_terminal_ && IsInForeground(getpgrp())) tcsetpgrp(terminal_fd_, id_);
+  if (needs_terminal_ && !wait_status_ && IsInForeground(getpgrp())) tcsetpgrp(terminal_fd_, id_);
   Signal(SIGCONT);
 }
 

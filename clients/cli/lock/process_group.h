@@ -5,7 +5,8 @@
 // session and lost its parent, is left alone.
 //
 // The program has the standard streams of this process. For the user's shell, the two are one job: the group
-// gets the terminal when it needs it, and if the terminal stops the program, this process stops, too.
+// gets the terminal when it needs it, and if the terminal stops the program, this process stops, too. As
+// in a shell, the processes that outlast the program continue in the background.
 //
 // Use one object on one thread. It reaps every child of this process, and adopts the program's orphans.
 #ifndef LAMPPOST_CLIENTS_CLI_LOCK_PROCESS_GROUP_H_
@@ -41,6 +42,7 @@ class ProcessGroup {
   int Start(std::vector<std::string> words, std::vector<std::string> environment, const sigset_t& blocked);
 
   // Other sessions get only SIGTERM and SIGKILL. Their parents forward the rest, and do their job control.
+  // Once the program has exited, SIGTSTP is dropped, because nothing would continue the other processes.
   void Signal(int signal);
   // Collects the processes that have ended, and finds new groups. Call it after each SIGCHLD, and several
   // times a second. If the terminal has stopped the program, this stops the whole group and this process, and
@@ -54,16 +56,25 @@ class ProcessGroup {
   std::optional<int> wait_status() const { return wait_status_; }
   // Whether the program and all other processes of its group have ended.
   bool has_ended() const { return has_ended_; }
+  // Whether Ctrl-C or Ctrl-\ has reached the program's group, even if the program has handled the signal.
+  bool has_seen_interrupt_key() const { return has_seen_interrupt_key_; }
+  // Returns the processes that keep has_ended false. Empty if /proc does not show them.
+  std::vector<pid_t> FindProcesses() const;
 
  private:
   bool IsInForeground(pid_t group) const;
+  void StartKeyListener();
   void OnStop(int signal);
+  void OnExit(int status);
+  // Makes the group of this process the foreground group again, if the program has left the terminal behind.
+  void TakeTerminalBack();
   // Returns the further groups of the program, each with its session.
   std::map<pid_t, pid_t> FindOtherGroups() const;
   // Makes these groups, and no other further ones, die with this process.
   void TieOnly(const std::map<pid_t, pid_t>& groups);
 
-  pid_t id_ = 0;  // Of the group and of the program.
+  pid_t id_ = 0;            // Of the group and of the program.
+  pid_t key_listener_ = 0;  // See StartKeyListener. Positive until that process has been reaped.
   int terminal_fd_ = -1;
   std::array<int, 2> lifeline_fds_ = {-1, -1};           // A pipe; see TieToPipe.
   std::map<pid_t, std::array<int, 2>> other_lifelines_;  // By group.
@@ -75,6 +86,8 @@ class ProcessGroup {
   bool needs_terminal_ = false;
   bool is_stopped_ = false;
   bool has_sent_sigint_ = false;
+  bool has_seen_interrupt_key_ = false;
+  bool has_taken_terminal_back_ = false;
 };
 
 }  // namespace lamppost::cli
