@@ -21,6 +21,7 @@ constexpr char kEtcdStorePrefix[] = "etcd-";
 constexpr int64_t kQuestionMsMax = 2000;
 // Between two attempts. Short, because the server may end a run soon after its last caller has left.
 constexpr int64_t kInquiryMsMax = 500;
+constexpr int64_t kLivenessMsMax = 1000;
 
 absl::Status CannotAsk(absl::string_view server, const absl::Status& why) {
   return WithMessage(
@@ -32,25 +33,57 @@ absl::Status CannotAsk(absl::string_view server, const absl::Status& why) {
 absl::StatusOr<Destination> CallRouter::Choose(const std::string& request_id, const CallRoute& route,
                                                int64_t timeout_ms) {
   const Deadline deadline = DeadlineIn(timeout_ms);
+  // Behind a load balancer, a new connection leads to another server, and the first server would treat the
+  // run as abandoned. So a call that is only waiting keeps its connection, even though the pool replaces it.
+  if (route.connection != nullptr && route.store.is_bound() &&
+      CanWaitOn(*route.connection, request_id, DeadlineIn(std::min(kLivenessMsMax, timeout_ms / 2)))) {
+    return Destination{route.connection, route.store.store_id()};
+  }
   const absl::StatusOr<Server> next = pool_->Next(deadline, timeout_ms);
   if (!next.ok()) return next.status();
-  if ((*next)->name.empty()) return Destination{*next, route.store_id};
+  if ((*next)->name.empty()) return ChooseOnly(*next, route, deadline, timeout_ms);
 
-  absl::StatusOr<std::string> store_id = route.store_id;
-  if (route.store_id.empty())
+  absl::StatusOr<std::string> store_id = route.store.store_id();
+  if (!route.store.is_bound())
     store_id = route.may_have_run ? Locate(request_id, deadline) : StoreOf(**next, deadline);
   if (!store_id.ok()) return store_id.status();
   if (!route.may_have_run) return Destination{*next, *store_id};
 
   for (const Server& same : pool_->All()) {
-    if (same->name != route.server || Remembered(*same) != *store_id) continue;
-    if (!pool_->AwaitReady(*same, deadline).ok()) break;
+    if (route.connection == nullptr || same->name != route.connection->name) continue;
+    if (Remembered(*same) != *store_id || !pool_->AwaitReady(*same, deadline).ok()) break;
     const absl::Status known = AskForCall(*same, request_id, std::min(deadline, DeadlineIn(kInquiryMsMax)));
-    if (!absl::IsNotFound(known)) return Destination{same, *store_id};
+    if (!absl::IsNotFound(known)) return Destination{same, *store_id, KnowsSeveralStores()};
   }
   const absl::StatusOr<Server> server = ServerWith(*store_id, *next, deadline);
   if (!server.ok()) return server.status();
-  return Destination{*server, *store_id};
+  return Destination{*server, *store_id, KnowsSeveralStores()};
+}
+
+absl::StatusOr<Destination> CallRouter::ChooseOnly(Server server, const CallRoute& route, Deadline deadline,
+                                                   int64_t timeout_ms) {
+  std::string offered = Remembered(*server);
+  if (route.store.is_bound() && offered != route.store.store_id()) {
+    // The address has led to another store. If it is a load balancer's, a new connection may find the right one.
+    pool_->Reconnect(*server);
+    absl::StatusOr<Server> reconnected = pool_->Next(deadline, timeout_ms);
+    if (!reconnected.ok()) return reconnected.status();
+    server = *std::move(reconnected);
+  } else if (offered.empty()) {
+    absl::StatusOr<std::string> asked = AskForStore(*server, deadline);
+    if (!asked.ok()) return asked.status();
+    offered = *std::move(asked);
+  }
+  return Destination{std::move(server), route.store.StoreForAttempt(offered)};
+}
+
+// Among several servers, a call leaves one that does not know it. An only server is just asked whether it
+// responds, with a request that is no event of its Lamport clock.
+bool CallRouter::CanWaitOn(const ServerStubs& connection, const std::string& request_id, Deadline deadline) {
+  rpc::v1::ListFunctionsResponse unused;
+  const absl::Status status = connection.name.empty() ? connection.ListFunctions(deadline, &unused)
+                                                      : AskForCall(connection, request_id, deadline);
+  return !IsUnanswered(status) && !absl::IsNotFound(status);
 }
 
 absl::StatusOr<std::string> CallRouter::Locate(const std::string& request_id, Deadline deadline) {
@@ -60,22 +93,32 @@ absl::StatusOr<std::string> CallRouter::Locate(const std::string& request_id, De
   }
   if (store_ids.size() == 1 && absl::StartsWith(*store_ids.begin(), kEtcdStorePrefix))
     return *store_ids.begin();
-  const absl::StatusOr<Server> server = SearchAll(request_id, deadline);
-  if (!server.ok()) return server.status();
-  return StoreOf(**server, deadline);
+  const absl::StatusOr<std::vector<Server>> candidates = SearchAll(request_id, deadline);
+  if (!candidates.ok()) return candidates.status();
+  store_ids.clear();
+  for (const Server& server : *candidates) {
+    // Asks again, because a client with an outdated id could choose another store than all other clients.
+    const absl::StatusOr<std::string> store_id = AskForStore(*server, deadline);
+    if (!store_id.ok()) return store_id;
+    store_ids.insert(*store_id);
+  }
+  return *store_ids.begin();
 }
 
 absl::StatusOr<CallRouter::Server> CallRouter::Search(const std::string& request_id, int64_t timeout_ms) {
   const Deadline deadline = DeadlineIn(timeout_ms);
   absl::StatusOr<Server> next = pool_->Next(deadline, timeout_ms);
-  return !next.ok() || (*next)->name.empty() ? next : SearchAll(request_id, deadline);
+  if (!next.ok() || (*next)->name.empty()) return next;
+  const absl::StatusOr<std::vector<Server>> candidates = SearchAll(request_id, deadline);
+  if (!candidates.ok()) return candidates.status();
+  return candidates->front();
 }
 
-absl::StatusOr<CallRouter::Server> CallRouter::SearchAll(const std::string& request_id, Deadline deadline) {
+absl::StatusOr<std::vector<CallRouter::Server>> CallRouter::SearchAll(const std::string& request_id, Deadline deadline) {
   // The failure, or else OK, by the position and the IP version of the servers. A name often has addresses of
   // a version at which no server can be reached, so the answers of one version are enough.
   std::map<size_t, std::map<bool, absl::Status>> answers;
-  Server first;
+  std::vector<Server> unaware;
   Server expired;
   for (const Server& server : pool_->All()) {
     absl::Status status = pool_->AwaitReady(*server, deadline);
@@ -83,23 +126,24 @@ absl::StatusOr<CallRouter::Server> CallRouter::SearchAll(const std::string& requ
       status = AskForCall(*server, request_id, std::min(deadline, DeadlineIn(kQuestionMsMax)));
       pool_->OnEnd(*server, status);
     }
-    if (status.ok()) return server;
     const std::string reason = ErrorReason(status);
+    // ROLE_MISSING: the id belongs to a function whose outcomes this user may not read.
+    if (status.ok() || reason == reasons::kRoleMissing) return std::vector{server};
     if (reason == reasons::kRequestIdExpired) expired = server;
     absl::Status& answer = answers[server->position][absl::StrContains(server->address.host, ':')];
     if (reason != reasons::kRequestIdUnknown) {
       answer.Update(absl::IsUnimplemented(status) ? status : CannotAsk(server->name, status));
-    } else if (first == nullptr) {
-      first = server;
+    } else {
+      unaware.push_back(server);
     }
   }
-  if (expired != nullptr) return expired;
+  if (expired != nullptr) return std::vector{expired};
   for (const auto& [position, by_version] : answers) {
     if (absl::c_none_of(by_version, [](const auto& answer) { return answer.second.ok(); }))
       return by_version.begin()->second;
   }
   const std::string unresolved = pool_->UnresolvedName();
-  if (unresolved.empty() && first != nullptr) return first;
+  if (unresolved.empty() && !unaware.empty()) return unaware;
   return CannotAsk(unresolved.empty() ? "a server" : unresolved,
                    MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected, "it has no IP address"));
 }
@@ -134,12 +178,14 @@ absl::StatusOr<std::string> CallRouter::StoreOf(const ServerStubs& server, Deadl
 
 absl::StatusOr<std::string> CallRouter::AskForStore(const ServerStubs& server, Deadline deadline) {
   rpc::v1::ListFunctionsResponse response;
-  const absl::Status status = server.ListFunctions(std::min(deadline, DeadlineIn(kQuestionMsMax)), &response);
+  const std::string name = server.name.empty() ? pool_->given()[0].HostPort() : server.name;
+  const absl::Status status =
+      ExplainMissingMethod(server.ListFunctions(std::min(deadline, DeadlineIn(kQuestionMsMax)), &response), name);
   pool_->OnEnd(server, status);
   if (!status.ok()) return status;
   if (response.request_store_id().empty()) {
     return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
-                     absl::StrCat(server.name, " did not identify its request store"));
+                     absl::StrCat(name, " did not identify its request store"));
   }
   const std::vector<Server> servers = pool_->All();
   std::lock_guard<std::mutex> lock(mutex_);
@@ -159,6 +205,14 @@ absl::Status CallRouter::AskForCall(const ServerStubs& server, const std::string
   return StatusOfRpc(server.functions->GetCall(&context, request, &response));
 }
 
+// Several servers may have one store. So may the IPv4 and the IPv6 address of one name.
+bool CallRouter::KnowsSeveralStores() {
+  std::set<std::string> store_ids;
+  for (const Server& server : pool_->All()) store_ids.insert(Remembered(*server));
+  store_ids.erase("");
+  return store_ids.size() > 1;
+}
+
 std::string CallRouter::Remembered(const ServerStubs& server) {
   std::lock_guard<std::mutex> lock(mutex_);
   const auto it = store_ids_.find(server.name);
@@ -167,12 +221,17 @@ std::string CallRouter::Remembered(const ServerStubs& server) {
 
 void CallRouter::Forget(const ServerStubs& server) {
   std::lock_guard<std::mutex> lock(mutex_);
-  store_ids_.erase(server.name);
+  store_ids_[server.name].clear();
 }
 
 std::vector<Address> CallRouter::ServersOf(const std::string& store_id) {
   const std::vector<Server> servers = pool_->All();
-  if (servers.empty() || store_id.empty()) return pool_->given();
+  if (store_id.empty()) return pool_->given();
+  if (servers.empty()) {
+    std::lock_guard<std::mutex> lock(mutex_);
+    const auto only = store_ids_.find("");
+    return only == store_ids_.end() || only->second == store_id ? pool_->given() : std::vector<Address>();
+  }
   std::vector<Address> found;
   for (size_t position = 0; position < pool_->given().size(); ++position) {
     const Address& given = pool_->given()[position];

@@ -1,11 +1,13 @@
 // Chooses the server for each attempt of a function call, so that no retry reaches a request store that does
 // not know the earlier attempts.
 //
-// | the call                                 | goes to                                                   |
-// | has certainly not run                    | the next ready server                                     |
-// | may have run in a known store            | a server with that store, if possible the same one        |
-// | may have run anywhere: the caller's id   | the store that knows the id, or else that of the first    |
-// |                                          | server. Until then, it waits for all servers of the list. |
+// | the call                              | goes to                                                      |
+// | has certainly not run                 | the next ready server                                        |
+// | may have run in a known store         | a server with that store, if possible on the same connection |
+// | may have run anywhere: the caller's   | the store that knows the id, or else the store with the      |
+// | id                                    | lowest id. Until then, it waits for all servers of the list. |
+//
+// The lowest id does not depend on the order of the list, so all clients choose the same store.
 //
 // The last case has one exception. If all servers that respond use the same store in etcd, the other servers
 // are assumed to use that store, too. Otherwise one dead server would block all such calls.
@@ -27,7 +29,7 @@
 namespace lamppost::client {
 
 // Asks each server for the id of its store, and caches the id. An outdated id does no harm, because the
-// server checks it. If the pool has only one server, the router does not ask. Thread-safe.
+// server checks it. Thread-safe.
 class CallRouter {
  public:
   using Server = ServerPool::Server;
@@ -50,9 +52,15 @@ class CallRouter {
  private:
   using Deadline = ServerPool::Deadline;
 
+  // As Choose, for a pool with a single address.
+  absl::StatusOr<Destination> ChooseOnly(Server server, const CallRoute& route, Deadline deadline,
+                                         int64_t timeout_ms);
+  // Whether the call can go on waiting on the connection of its last attempt.
+  bool CanWaitOn(const ServerStubs& connection, const std::string& request_id, Deadline deadline);
   // Returns the store for a call that may have run anywhere.
   absl::StatusOr<std::string> Locate(const std::string& request_id, Deadline deadline);
-  absl::StatusOr<Server> SearchAll(const std::string& request_id, Deadline deadline);
+  // Returns the one server that knows the id or at which it has expired, or else all that do not know it.
+  absl::StatusOr<std::vector<Server>> SearchAll(const std::string& request_id, Deadline deadline);
   // Returns a ready server with this store. Prefers `favourite`.
   absl::StatusOr<Server> ServerWith(const std::string& store_id, const Server& favourite, Deadline deadline);
   // Returns the remembered id, or else asks the server.
@@ -62,10 +70,12 @@ class CallRouter {
   absl::Status AskForCall(const ServerStubs& server, const std::string& request_id, Deadline deadline);
   // Empty if the server has not named its store.
   std::string Remembered(const ServerStubs& server);
+  bool KnowsSeveralStores();
 
   ServerPool* const pool_;
   std::mutex mutex_;
-  std::map<std::string, std::string> store_ids_;  // By the name of the server. Guarded by mutex_.
+  // By the name of the server; an empty id after Forget. Guarded by mutex_.
+  std::map<std::string, std::string> store_ids_;
 };
 
 }  // namespace lamppost::client

@@ -23,6 +23,7 @@ namespace {
 constexpr uint64_t kTimeMask = (uint64_t{1} << 48) - 1;
 constexpr uint64_t kHighMask = (uint64_t{1} << 12) - 1;
 constexpr uint64_t kLowMask = (uint64_t{1} << 62) - 1;
+constexpr int kMismatchesMax = 8;  // In one attempt.
 constexpr uint64_t kStepBackMsMax = uint64_t{24} * 3600 * 1000;
 
 uint64_t WallMs() {
@@ -143,7 +144,10 @@ absl::Status FunctionClient::Begin(absl::string_view method, google::protobuf::S
   started->spec.request_id = request->request_id();
   started->spec.timeout_ms = call.timeout_ms ? call.timeout_ms : options_.timeout_ms;
   started->spec.noun = "call";
-  if (!call.request_id.empty()) started->route = {true, StoreOfUnknownCall(request->request_id())};
+  if (!call.request_id.empty()) {
+    started->route.may_have_run = true;
+    started->route.store.Bind(StoreOfUnknownCall(request->request_id()));
+  }
   started->started_ms = environment_.time->NowMs();
   if (started->spec.timeout_ms) started->deadline_ms = started->started_ms + *started->spec.timeout_ms;
   if (call.on_request_id) call.on_request_id(started->spec.request_id);
@@ -171,11 +175,17 @@ AttemptEnd FunctionClient::Attempt(const FunctionCallOptions& call, Request* req
   const int64_t end_ms = environment_.time->NowMs() + timeout_ms;
   const auto left_ms = [&] { return std::max<int64_t>(1, end_ms - environment_.time->NowMs()); };
   CallRoute& route = started->route;
-  // A server that has restarted with another store rejects the old id. That alone does not cost an attempt.
-  for (bool is_first = true;; is_first = false) {
-    const absl::StatusOr<Destination> destination =
-        stub_->Choose(request->request_id(), route, is_first ? timeout_ms : left_ms());
-    route.server.clear();
+  absl::StatusOr<Destination> destination;
+  // A server with another store than expected rejects the call without any effect, so the same attempt sends
+  // it again:
+  //
+  // | after         | the likely cause                  | the call goes to                               |
+  // | one rejection | the server has a new store        | a new choice of server and store               |
+  // | more          | a load balancer for each request  | the same, until its turn comes; only unbound   |
+  for (int mismatches = 0;; ++mismatches) {
+    if (mismatches <= 1)
+      destination = stub_->Choose(request->request_id(), route, mismatches == 0 ? timeout_ms : left_ms());
+    route.connection = nullptr;
     if (!destination.ok()) {
       const bool is_rejection = IsAdmissionError(destination.status().code());
       return {destination.status(), is_rejection ? Reach::kSent : Reach::kNotSent};
@@ -188,13 +198,17 @@ AttemptEnd FunctionClient::Attempt(const FunctionCallOptions& call, Request* req
     if (ErrorReason(end.status) != reasons::kRequestStoreMismatch) {
       const bool is_received = EffectOf(CallKind::kRepeatableWrite, end.reach, end.status) != Effect::kNone;
       started->received_attempts += is_received ? 1 : 0;
-      if (route.may_have_run || is_received)
-        route = {true, store_id, IsUnanswered(end.status) ? end.server : ""};
+      route.may_have_run = route.may_have_run || is_received;
+      if (is_received || destination->is_searched) route.store.Bind(store_id);
+      if (IsUnanswered(end.status)) route.connection = destination->server;
       return end;
     }
-    end.status =
-        MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch, end.status.message());
-    if (!is_first) return end;
+    if (mismatches + 1 < (route.store.is_bound() ? 2 : kMismatchesMax)) continue;
+    end.status = MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch,
+                           route.store.is_bound()
+                               ? "the address no longer leads to the request store in which the call may have run"
+                               : "the address leads to servers with different request stores");
+    return end;
   }
 }
 
@@ -242,9 +256,9 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   } else {
     result.outcome = end.outcome == Outcome::kUnknown ? CallOutcome::kUnknown : CallOutcome::kFailed;
   }
-  if (!result.status.ok() && result.outcome == CallOutcome::kUnknown) {
-    RememberUnknownCall(result.request_id, started.route.store_id);
-    result.retry_servers = stub_->ServersOf(started.route.store_id);
+  if (result.outcome == CallOutcome::kUnknown) {
+    RememberUnknownCall(result.request_id, started.route.store.store_id());
+    if (!result.status.ok()) result.retry_servers = stub_->ServersOf(started.route.store.store_id());
   }
   return result;
 }

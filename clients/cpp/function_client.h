@@ -84,7 +84,7 @@ struct FunctionCallOptions {
   // up the outcome later. Called again if a server rejects the time in a generated id and the client
   // continues with a new id. The callback must not use the client.
   std::function<void(const std::string& request_id)> on_request_id = {};
-  // With several servers: called like on_request_id before an attempt is sent to a different request store.
+  // Called like on_request_id before an attempt is sent to a different request store than the last one.
   // The argument is the value that FunctionCallResult::retry_servers would have after that attempt.
   std::function<void(const std::vector<Address>& servers)> on_retry_servers = {};
 };

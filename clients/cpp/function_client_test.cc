@@ -216,14 +216,17 @@ TEST(FunctionClientGrpcTest, ResumesAStreamAfterALostConnection) {
 
 TEST(FunctionClientGrpcTest, TimesOutAStreamAttemptWithoutMessages) {
   FakeFunctionServer server("A");
-  server.service().Hold(true);
   FunctionClientOptions options = PatientOptions({server.address()});
   options.retry.attempt_timeout_ms = 100;
   options.retry.attempts_max = 2;
+  FunctionClient client(options);
+  // The client sends no call before it has learned the server's store.
+  ASSERT_TRUE(Eventually([&] { return client.Call("echo", Json::object()).ok(); }));
+  server.service().Hold(true);
   FunctionCallResult result;
   // On a slow machine, an attempt can run out of time before it has connected.
   ASSERT_TRUE(Eventually([&] {
-    result = FunctionClient(options).CallStream("echo", Json::object(), {});
+    result = client.CallStream("echo", Json::object(), {});
     return ErrorReason(result.status) != "NOT_CONNECTED";
   })) << result.status;
   EXPECT_EQ(result.attempts, 2);
@@ -385,16 +388,98 @@ TEST_F(RequestStoresTest, AClientSurvivesNewStores) {
   }
 }
 
-TEST_F(RequestStoresTest, TheCallersIdGoesToTheStoreThatKnowsItOrElseToTheFirst) {
+TEST_F(RequestStoresTest, TheCallersIdGoesToTheStoreThatKnowsItOrElseToTheLowest) {
   Start(store_, other_);
   FunctionClient only_b(PatientOptions({b_->address()}));
   ASSERT_TRUE(Repeat(&only_b, "old").ok());
   FunctionClient client(options_);
+  FunctionClient reversed(PatientOptions({b_->address(), a_->address()}));
+  const std::string lowest = store_->store_id() < other_->store_id() ? a_->address() : b_->address();
   for (const std::string request_id : {"new-1", "new-2"}) {
     EXPECT_TRUE(Repeat(&client, "old").replayed);
     EXPECT_EQ(client.GetCall("old").server, b_->address());
-    EXPECT_EQ(Repeat(&client, request_id).server, a_->address());
+    EXPECT_EQ(Repeat(&client, request_id).server, lowest);
+    EXPECT_EQ(Repeat(&reversed, "reversed-" + request_id).server, lowest);
   }
+}
+
+TEST_F(RequestStoresTest, ACallToOneAddressDoesNotRunAgainAtAnEmptyServer) {
+  Start(store_, other_);
+  options_.servers = *ParseAddresses(a_->address());
+  options_.retry.budget_tokens_max = RetryOptions().budget_tokens_max;
+  options_.retry.backoff_max_ms = 1;
+  options_.retry.attempts_max = 40;  // More than the budget would allow.
+  options_.observer = [&](const AttemptReport& report) {
+    if (report.number > 1) return;
+    store_->Release();
+    Restart(&a_, other_);
+  };
+  a_->service().LoseReplies(1);
+  const FunctionCallResult lost = FunctionClient(options_).Call("count", Json::object());
+  EXPECT_EQ(lost.outcome, CallOutcome::kUnknown);
+  EXPECT_EQ(ErrorReason(lost.status), "REQUEST_STORE_MISMATCH");
+  EXPECT_EQ(lost.attempts, 40);
+  EXPECT_TRUE(lost.retry_servers.empty()) << "another client would run the function again";
+  EXPECT_EQ(other_->runs(), 0);
+}
+
+TEST_F(RequestStoresTest, ANewCallToOneAddressMovesToAnEmptyServer) {
+  Start(store_, other_);
+  FunctionClient client(PatientOptions({a_->address()}));
+  ASSERT_TRUE(Repeat(&client, "first").ok());
+  Restart(&a_, other_);
+  ASSERT_TRUE(client.ListFunctions().ok());  // Otherwise the call could use the old connection.
+  EXPECT_EQ(Repeat(&client, "second").attempts, 1);
+  EXPECT_EQ(other_->runs(), 1);
+}
+
+TEST_F(RequestStoresTest, ARejectionDoesNotBindTheCallersIdToTheOnlyServer) {
+  Start(store_, other_);
+  options_.servers = *ParseAddresses(a_->address());
+  FunctionClient* observed = nullptr;
+  options_.observer = [&](const AttemptReport& report) {
+    if (ErrorReason(report.status) != "SHUTTING_DOWN") return;
+    Restart(&a_, other_);
+    // Otherwise the retry could be sent on the old connection, and would then have an unknown outcome.
+    EXPECT_TRUE(observed->ListFunctions().ok());
+  };
+  a_->service().RefuseNext(MakeError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "later"));
+  FunctionClient client(options_);
+  observed = &client;
+  EXPECT_TRUE(Repeat(&client, "queued").ok());
+  EXPECT_EQ(other_->runs(), 1);
+}
+
+TEST_F(RequestStoresTest, ARetryFindsItsStoreBehindALoadBalancer) {
+  Start(store_, other_);
+  lamppost::testing::LinkProxy balancer({a_->port(), b_->port()});
+  FunctionClient client(PatientOptions({"127.0.0.1:" + std::to_string(balancer.port())}));
+  FunctionCallResult result;
+  std::thread caller([&] { result = client.Call("wait", Json::object()); });
+  EXPECT_TRUE(Eventually([&] {
+    return (!a_->service().seen().empty() && store_->IsRunning(a_->service().seen()[0].request_id)) ||
+           (!b_->service().seen().empty() && other_->IsRunning(b_->service().seen()[0].request_id));
+  }));
+  balancer.BreakConnections();
+  store_->Release();
+  other_->Release();
+  caller.join();
+  EXPECT_TRUE(result.ok()) << result.status;
+  EXPECT_EQ(store_->runs() + other_->runs(), 1);
+}
+
+TEST_F(RequestStoresTest, AWaitingCallKeepsItsConnectionThroughALoadBalancer) {
+  Start(store_, store_);
+  lamppost::testing::LinkProxy balancer({a_->port(), b_->port()});
+  options_.servers = *ParseAddresses("127.0.0.1:" + std::to_string(balancer.port()));
+  options_.retry.attempt_timeout_ms = 2000;
+  options_.observer = [&](const AttemptReport& report) {
+    if (report.reach == Reach::kSent) store_->Release();
+  };
+  const FunctionCallResult result = FunctionClient(options_).Call("wait", Json::object());
+  EXPECT_TRUE(result.ok()) << result.status;
+  EXPECT_GE(result.attempts, 2);
+  EXPECT_NE(a_->service().seen().empty(), b_->service().seen().empty()) << "a run may be cancelled as abandoned";
 }
 
 TEST_F(RequestStoresTest, TheCallersIdDoesNotWaitForADeadServerBesideEtcd) {
@@ -470,6 +555,15 @@ TEST_F(FunctionClientTest, ReportsTheRequestIdOnceBeforeTheFirstAttempt) {
   EXPECT_THAT(reported, ElementsAre(result.request_id));
   client().Call("\xff", Json::object(), call);
   EXPECT_EQ(reported.size(), 1u) << "an invalid call must not be sent";
+}
+
+// A load balancer that chooses a server for each request also sends the question for the store elsewhere.
+TEST_F(FunctionClientTest, RepeatsANewCallUntilItReachesItsStore) {
+  for (int i = 0; i < 4; ++i)
+    network_.Add(MakeError(absl::StatusCode::kFailedPrecondition, "REQUEST_STORE_MISMATCH", "another store"));
+  const FunctionCallResult result = Call();
+  EXPECT_TRUE(result.ok()) << result.status;
+  EXPECT_EQ(result.attempts, 1);
 }
 
 TEST_F(FunctionClientTest, GeneratesAscendingRequestIds) {

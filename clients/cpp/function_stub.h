@@ -19,6 +19,7 @@
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
 #include "services/common/address.h"
+#include "services/rpc/core/store_binding.h"
 
 namespace lamppost::client {
 
@@ -27,16 +28,17 @@ struct ServerStubs;
 // What earlier attempts say about the server for the next one.
 struct CallRoute {
   bool may_have_run = false;
-  std::string store_id = {};  // The request store in which the call may have run. Empty: unknown.
-  // The server that the last attempt has reached without an answer, as in AttemptEnd::server. The next one
-  // goes there again, unless that server is unreachable or does not know the call.
-  std::string server = {};
+  rpc::StoreBinding store = {};  // If the call may have run but is not bound, its store is unknown.
+  // The connection on which the last attempt got no response, usually because the function is still running.
+  std::shared_ptr<ServerStubs> connection = {};
 };
 
 // The server for an attempt.
 struct Destination {
   std::shared_ptr<ServerStubs> server;
-  std::string store_id;  // For the request. Empty for a client's only server.
+  std::string store_id;  // For the request.
+  // The store was chosen among several for a call that may have run. Even a rejected attempt then binds the call.
+  bool is_searched = false;
 };
 
 // How to make an attempt of a Call.

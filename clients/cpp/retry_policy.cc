@@ -199,8 +199,10 @@ RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, in
   }
   // A failure takes a token from the budget only if a retry could help and the attempt did more than wait.
   const bool has_only_waited = HasOnlyWaited(status, reach);
+  // A function call waits until its deadline for the request store in which it may have run.
+  const bool awaits_store = ErrorReason(status) == reasons::kRequestStoreMismatch;
   const bool budget_allows =
-      has_only_waited || (is_at_pair_ && absl::IsUnavailable(status)) || budget_->OnFailure();
+      has_only_waited || awaits_store || (is_at_pair_ && absl::IsUnavailable(status)) || budget_->OnFailure();
   const int64_t delay_ms =
       has_only_waited ? static_cast<int64_t>(random_() * static_cast<double>(options_.backoff_initial_ms))
                       : NextDelayMs(status);

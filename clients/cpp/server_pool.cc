@@ -55,7 +55,7 @@ absl::Status ServerStubs::ListFunctions(std::chrono::system_clock::time_point de
                                         rpc::v1::ListFunctionsResponse* response) const {
   grpc::ClientContext context;
   context.set_deadline(deadline);
-  return ExplainMissingMethod(StatusOfRpc(functions->ListFunctions(&context, {}, response)), name);
+  return StatusOfRpc(functions->ListFunctions(&context, {}, response));
 }
 
 ServerPool::ServerPool(const std::vector<Address>& servers,
@@ -129,7 +129,7 @@ absl::Status ServerPool::Diagnose(absl::Status failure, const Address& address, 
   rpc::v1::ListFunctionsResponse response;
   const absl::Status status =
       server.ListFunctions(std::min<Deadline>(deadline, now + kHandshakeMax), &response);
-  return absl::IsUnimplemented(status) ? status : failure;
+  return absl::IsUnimplemented(status) ? ExplainMissingMethod(status, server.name) : failure;
 }
 
 std::string ServerPool::UnresolvedName() const {

@@ -85,6 +85,8 @@ class ServerPool {
 
   // Call it with the status of each RPC.
   void OnEnd(const ServerStubs& server, const absl::Status& status);
+  // Gives later RPCs a new connection to this server. The old one stays open while its stubs are in use.
+  void Reconnect(const ServerStubs& server) { OnEnd(server, absl::UnavailableError("")); }
 
  private:
   // Returns the current servers. Opens new channels if the addresses of a name have changed.

@@ -34,7 +34,7 @@ enum class Right {
   kRead,   // Read keys and the server's status.
   kWrite,  // Write keys.
   kAdmin,  // Manage members, conflicts, snapshots, traces and faults.
-  kCalls,  // Read outcomes and list functions. Included in the role read and in every call:METHOD.
+  kCalls,  // Use the function service. Included in the role read and in every call:METHOD.
 };
 
 class Roles {
@@ -48,6 +48,7 @@ class Roles {
   // The role admin includes all rights. The role write does not include reading.
   bool May(Right right) const;
   bool MayCall(absl::string_view method) const;
+  bool MayReadOutcomesOf(absl::string_view method) const { return May(Right::kRead) || MayCall(method); }
   // The reverse of Parse. Equal rights have equal texts.
   std::string Text() const;
 

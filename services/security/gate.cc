@@ -261,6 +261,12 @@ absl::Status Gate::AuthorizeFunction(const Context& context, absl::string_view m
   return WithMetadata(refusal, "role", absl::StrCat("call:", method));
 }
 
+absl::StatusOr<Roles> Gate::RolesOf(const Context& context) {
+  absl::StatusOr<Caller> caller = Identify(context);
+  if (!caller.ok()) return Refuse(context, caller.status());
+  return std::move(caller->roles);
+}
+
 bool Gate::IsNode(const Context& context) const {
   const absl::StatusOr<Caller> caller = policy()->Identify(CredentialsOf(context), absl::Now());
   return caller.ok() && caller->identity.kind == Identity::Kind::kNode;

@@ -49,7 +49,11 @@ class Sink final : public rpc::RunSink {
     absl::MutexLock lock(&mu_);
     FUZZ_CHECK(run == 1 && !result_, "progress of an unknown or finished run");
   }
-  void Finished(rpc::RunId run, rpc::RunResult result) override {
+  void Finished(rpc::RunId run, rpc::RunResult result, rpc::ProgramReport program) override {
+    for (const std::string& end : {program.output, program.error_output}) {
+      FUZZ_CHECK(end.size() <= rpc::kErrorOutputBytesMax && IsUtf8(end),
+                 "the end of an output stream is too long or not valid UTF-8");
+    }
     absl::MutexLock lock(&mu_);
     FUZZ_CHECK(run == 1 && !result_, "a result of an unknown or finished run");
     result_ = std::move(result);
@@ -80,10 +84,6 @@ void CheckResult(const rpc::RunResult& result) {
   FUZZ_CHECK(error.reason != rpc::kKilled, "accepted the server's own error reason from a program");
   FUZZ_CHECK(error.message.size() <= 4096 && IsUtf8(error.message),
              "an error message is too long or not valid UTF-8");
-  FUZZ_CHECK(error.error_output.size() <= rpc::kErrorOutputBytesMax && IsUtf8(error.error_output),
-             "an error output is too long or not valid UTF-8");
-  FUZZ_CHECK(error.output.size() <= rpc::kErrorOutputBytesMax && IsUtf8(error.output),
-             "an output is too long or not valid UTF-8");
 }
 
 // A successful program returns its output if that is JSON, can be stored exactly, and is not too large.

@@ -266,6 +266,14 @@ constexpr Description kAll[] = {
     {Mutation::kLookupLosesPlace, Part::kFunctions, "lookup-loses-place"},
     // A queued call gets a slot after its caller has left.
     {Mutation::kVacantPlaceStarts, Part::kFunctions, "vacant-place-starts"},
+    // A retry names the request store of whichever server it reaches.
+    {Mutation::kCallNotBound, Part::kFunctions, "call-not-bound"},
+    // A server runs a call that names another request store.
+    {Mutation::kStoreIdIgnored, Part::kFunctions, "store-id-ignored"},
+    // A server that has lost its lease returns under a new name (in the simulator's store).
+    {Mutation::kNewNameAfterOutage, Part::kFunctions, "new-name-after-outage"},
+    // A record is taken from an owner that has returned since it was found dead.
+    {Mutation::kReturnedOwnerIgnored, Part::kFunctions, "returned-owner-ignored"},
 
     // A former primary keeps the writes that its successor lacks.
     {Mutation::kNoUndo, Part::kStore, "no-undo"},

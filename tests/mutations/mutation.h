@@ -149,6 +149,10 @@ enum class Mutation {
   kRetryLosesPlace,
   kLookupLosesPlace,
   kVacantPlaceStarts,
+  kCallNotBound,
+  kStoreIdIgnored,
+  kNewNameAfterOutage,
+  kReturnedOwnerIgnored,
 
   kNoUndo,
   kNoFencing,

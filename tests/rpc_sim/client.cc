@@ -10,7 +10,7 @@ namespace {
 
 bool IsFinal(const absl::Status& status) {
   return status.code() != absl::StatusCode::kUnavailable &&
-         status.code() != absl::StatusCode::kResourceExhausted;
+         status.code() != absl::StatusCode::kResourceExhausted && ErrorReason(status) != "REQUEST_STORE_MISMATCH";
 }
 
 int64_t DrawSkew(Random* random) {
@@ -78,10 +78,23 @@ void Client::Begin(const std::string& method) {
   if (!down_) Try(jobs_.size() - 1);
 }
 
-// A local store only has the records of its own server, so an id always goes to the same server.
+// A local store only has the records of its own server, so all calls with an id begin at the same server.
 size_t Client::ServerFor(const RequestId& id) {
   if (env_.setup->store == StoreKind::kLocal) return id.bytes()[15] % env_.setup->servers;
   return random_.Below(env_.setup->servers);
+}
+
+// ServerFor is the server that the address leads to when the call begins, and that reports its store. Behind
+// a load balancer, any later attempt may reach another server. The network can duplicate every attempt, so
+// even one that was rejected binds the call.
+size_t Client::Route(Job* job, Request* attempt) {
+  const size_t first = ServerFor(attempt->id);
+  const bool may_move = env_.setup->has_load_balancer && job->store.is_bound() && attempt->kind == Request::Kind::kCall;
+  const size_t server = may_move ? random_.Below(env_.setup->servers) : first;
+  if (server != first) env_.journal->Strike(Fault::kOtherStore);
+  attempt->store_id = job->store.StoreForAttempt(env_.setup->StoreIdOf(server));
+  job->store.Bind(attempt->store_id);
+  return server;
 }
 
 void Client::Try(size_t index) {
@@ -96,7 +109,7 @@ void Client::Try(size_t index) {
     request.clock = ++clock_;
     request.kind = random_.Percent(job.tries > 1 ? 15 : 3) ? Request::Kind::kLook : Request::Kind::kCall;
     request.timeout_ms = random_.Percent(30) ? random_.Between(5, 80) : random_.Between(200, 900);
-    const size_t server = ServerFor(request.id);
+    const size_t server = Route(&job, &request);
     job.attempts[request.attempt] = server;
     attempts_[request.attempt] = index;
     const uint64_t wait_ms = random_.Percent(10) ? random_.Below(request.timeout_ms) : request.timeout_ms;

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "services/rpc/core/store_binding.h"
 #include "tests/rpc_sim/journal.h"
 #include "tests/rpc_sim/setup.h"
 #include "tests/rpc_sim/wire.h"
@@ -46,6 +47,7 @@ class Client {
  private:
   struct Job {
     Request request;
+    StoreBinding store;
     std::map<uint64_t, size_t> attempts;  // In progress. Maps each attempt to its server.
     size_t tries = 0;
     bool done = false;
@@ -56,6 +58,8 @@ class Client {
   Request NewRequest(const std::string& method);
   Request Reused();
   size_t ServerFor(const RequestId& id);
+  // Returns the server that an attempt reaches, and sets the store that the attempt names.
+  size_t Route(Job* job, Request* attempt);
   void Try(size_t job);
   void TimedOut(size_t job, uint64_t attempt);
   void TryLater(size_t job);

@@ -44,6 +44,10 @@ namespace lamppost::rpc::sim {
       {"retry-loses-place", {"order"}},
       {"lookup-loses-place", {"order"}},
       {"vacant-place-starts", {"wanted"}},
+      {"call-not-bound", {"I10a"}},
+      {"store-id-ignored", {"I10a"}},
+      {"new-name-after-outage", {"I10d"}},
+      {"returned-owner-ignored", {"I10d", "I10e"}},
   };
   return table;
 }

@@ -91,6 +91,7 @@ void Oracle::StoredDone(const RequestId& id, Facts* facts, const Record& record)
 
 void Oracle::Deleted(const RequestId& id, uint64_t expiry_bound_ms) {
   Facts& facts = ids_[id];
+  if (!facts.stored) return journal_.Violated(CheckId::kOnce, absl::StrCat(Name(id), " was recorded in two stores"));
   const Record record = *std::exchange(facts.stored, std::nullopt);
   facts.outcome_deleted |= facts.outcome.has_value();
   if (expiry_bound_ms != 0) {
@@ -101,12 +102,6 @@ void Oracle::Deleted(const RequestId& id, uint64_t expiry_bound_ms) {
   journal_.Expect(CheckId::kReturned, facts.starts.empty() && !facts.is_taken_over && !facts.outcome,
                   Name(id), " is returned after a start, a takeover or an outcome");
   facts.returned.insert({record.owner, record.run});
-}
-
-bool Oracle::IsReturned(const IncarnationFacts& incarnation, const Facts& facts, RunId run) const {
-  return std::any_of(incarnation.owners.begin(), incarnation.owners.end(), [&](const std::string& owner) {
-    return facts.returned.count({owner, run}) > 0;
-  });
 }
 
 void Oracle::ExpiryBoundRaised(uint64_t expiry_bound_ms) {
@@ -128,17 +123,14 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
   const uint64_t start = runs_.size();
   Facts& facts = ids_[request.id];
   const std::string what = spec.name + CanonicalText(request.params);
-  const bool recorded =
-      std::any_of(incarnation.owners.begin(), incarnation.owners.end(), [&](const std::string& owner) {
-        return facts.recorded.count({owner, request.run}) > 0;
-      });
+  const bool recorded = facts.recorded.contains({incarnation.owner, request.run});
   journal_.Expect(CheckId::kRecorded, recorded, Name(request.id), " starts before its record is durable");
-  journal_.Expect(CheckId::kReturned, !IsReturned(incarnation, facts, request.run), Name(request.id),
+  journal_.Expect(CheckId::kReturned, !facts.returned.contains({incarnation.owner, request.run}), Name(request.id),
                   " starts after it was returned");
   // The check is per incarnation, because servers have different clocks. It does not apply if wall clocks
   // jump: once a clock has been set back, the id is no longer too old.
   journal_.Expect(CheckId::kExpired,
-                  facts.too_old_for.count(incarnation.owners.front()) == 0 ||
+                  facts.too_old_for.count(incarnation.owner) == 0 ||
                       journal_.Excused("clock-set-back", setup_.wall_jumps + setup_.site_jumps > 0),
                   Name(request.id), " starts after it was rejected as too old");
   facts.once |= spec.repeat == Repeat::kOnce;
@@ -157,7 +149,7 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
 }
 
 void Oracle::NotStarted(const IncarnationFacts& incarnation, const RunRequest& request) {
-  ids_[request.id].not_started[incarnation.owners.front()] = request.run;
+  ids_[request.id].not_started[incarnation.owner] = request.run;
 }
 
 void Oracle::TookEffect(uint64_t start) {
@@ -181,7 +173,7 @@ void Oracle::IncarnationEnded(const IncarnationFacts& incarnation) {
 }
 
 void Oracle::KillsAll(const IncarnationFacts& incarnation) {
-  killed_owners_.insert(incarnation.owners.begin(), incarnation.owners.end());
+  killed_owners_.insert(incarnation.owner);
 }
 
 void Oracle::Received(const Request& request) {
@@ -257,15 +249,19 @@ void Oracle::CheckRefusal(const IncarnationFacts& incarnation, const Request& re
   if (reason == "REQUEST_ID_EXPIRED") {
     journal_.Count("rejected as expired");
     const bool too_old = TooOld(incarnation, request.id);
-    if (too_old) ids_[request.id].too_old_for.insert(incarnation.owners.front());
+    if (too_old) ids_[request.id].too_old_for.insert(incarnation.owner);
     return journal_.Expect(CheckId::kExpired, too_old || facts.outcome_deleted || facts.expired,
                            Name(request.id), " is rejected as expired without a reason: ", status.message());
   }
   if (reason == "RUN_NOT_STARTED") {
-    const auto run = facts.not_started.find(incarnation.owners.front());
+    const auto run = facts.not_started.find(incarnation.owner);
     return journal_.Expect(CheckId::kReturned,
-                           run != facts.not_started.end() && IsReturned(incarnation, facts, run->second),
+                           run != facts.not_started.end() && facts.returned.contains({incarnation.owner, run->second}),
                            Name(request.id), " is reported as unused, but its record was not deleted");
+  }
+  if (reason == "REQUEST_STORE_MISMATCH") {
+    return journal_.Expect(CheckId::kReplies, request.store_id != setup_.StoreIdOf(incarnation.server),
+                           Name(request.id), " is rejected by the store that it names");
   }
   if (reason == "REQUEST_STORE_FULL") return journal_.Strike(Fault::kStoreFull);
   if (status.code() == absl::StatusCode::kResourceExhausted) journal_.Strike(Fault::kBusy);

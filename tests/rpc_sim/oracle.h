@@ -27,7 +27,7 @@ namespace lamppost::rpc::sim {
 // An incarnation of a server.
 struct IncarnationFacts {
   size_t server = 0;
-  std::vector<std::string> owners;  // Its names in the store, the newest last.
+  std::string owner;  // Its name in the store.
   uint64_t wall_ms = 0;
 };
 
@@ -80,7 +80,7 @@ class Oracle {
     std::optional<Outcome> outcome;                       // The first durable one.
     std::set<std::pair<std::string, uint64_t>> recorded;  // Owner and run number of each record.
     std::set<std::pair<std::string, uint64_t>> returned;  // Those that were deleted to return the id.
-    // The latest run that has failed to start in each incarnation, by its first owner name.
+    // The latest run that has failed to start in each incarnation, by its owner name.
     std::map<std::string, RunId> not_started;
     bool is_taken_over = false;
     std::vector<uint64_t> starts;
@@ -90,7 +90,7 @@ class Oracle {
     bool once = false;            // It has run as a function that is not idempotent.
     bool outcome_deleted = false;
     bool expired = false;  // A store has reported it as expired.
-    // Incarnations that have rejected it as too old, by their first owner name.
+    // Incarnations that have rejected it as too old, by their owner name.
     std::set<std::string> too_old_for;
   };
 
@@ -99,7 +99,6 @@ class Oracle {
   void CheckStamp(const Timestamp& stamp, const std::string& event);
   void CheckOutcome(const RequestId& id, const Facts& facts, const Outcome& outcome, uint64_t clock);
   void CheckRefusal(const IncarnationFacts& incarnation, const Request& request, const absl::Status& status);
-  bool IsReturned(const IncarnationFacts& incarnation, const Facts& facts, RunId run) const;
   bool TooOld(const IncarnationFacts& incarnation, const RequestId& id) const;
   std::string Name(const RequestId& id) const { return ToString(id); }
 

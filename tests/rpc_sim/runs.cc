@@ -19,7 +19,7 @@ void Runs::Start(RunRequest request, RunSink* sink) {
     error.reason = kNotStarted;
     const uint64_t delay_us =
         random_.Below(random_.Percent(70) ? 30'000 : 1'000'000);  // May outlast a lease.
-    return After(delay_us, [sink, run = request.run, error] { sink->Finished(run, error); });
+    return After(delay_us, [sink, run = request.run, error] { sink->Finished(run, error, {}); });
   }
   const uint64_t start = env_.oracle->Started(*env_.incarnation, function_.spec, request);
   const RunId run = request.run;
@@ -57,15 +57,15 @@ void Runs::End(RunId run, bool killed) {
   if (killed) {
     FunctionError error;
     error.reason = kKilled;
-    return ended.sink->Finished(run, error);
+    return ended.sink->Finished(run, error, {});
   }
   if (function_.end == SimFunction::End::kFails) {
     FunctionError error;
     error.reason = "FAILED";
     error.exit_code = static_cast<int>(ended.start);
-    return ended.sink->Finished(run, error);
+    return ended.sink->Finished(run, error, {});
   }
-  ended.sink->Finished(run, MakeResult(Json{{"start", ended.start}}, function_.spec.result_bytes_max));
+  ended.sink->Finished(run, MakeResult(Json{{"start", ended.start}}, function_.spec.result_bytes_max), {});
 }
 
 }  // namespace lamppost::rpc::sim

@@ -22,9 +22,9 @@ void Server::Sink::Progressed(RunId run, Progress progress) {
   });
 }
 
-void Server::Sink::Finished(RunId run, RunResult result) {
-  server_.DeliverLater(server_.random_.Below(500), [this, run, result](Incarnation* incarnation) {
-    incarnation->engine.Finished(run, result, server_.Now());
+void Server::Sink::Finished(RunId run, RunResult result, ProgramReport program) {
+  server_.DeliverLater(server_.random_.Below(500), [this, run, result, program](Incarnation* incarnation) {
+    incarnation->engine.Finished(run, result, program, server_.Now());
   });
 }
 
@@ -90,8 +90,9 @@ void Server::Boot() {
   held_.clear();
   EngineOptions options = env_.setup->engine;
   options.origin = {absl::StrCat("S", index_), number << 32 | (random_.Next() & 0xFFFFFFFFu)};
+  options.request_store_id = env_.setup->StoreIdOf(index_);
   auto alive = std::make_shared<bool>(true);
-  facts_.owners = {opened->owner};
+  facts_.owner = opened->owner;
   incarnation_ = std::make_unique<Incarnation>(this, number, options, *opened,
                                                MakeRegistry(alive, Functions::kOriginal));
   incarnation_->alive = std::move(alive);
@@ -177,13 +178,7 @@ void Server::Renew(uint64_t incarnation) {
   if (incarnation_ == nullptr || incarnation_->number != incarnation) return;
   env_.scheduler->AfterMs(std::max<uint64_t>(1, env_.setup->lease_ms / 3),
                           [this, incarnation] { Renew(incarnation); });
-  if (IsPaused()) return;
-  const std::string owner = env_.store->Renew(index_);
-  if (owner == facts_.owners.back()) return;
-  env_.journal->Log("S", index_, " has lost its lease and continues as ", owner);
-  facts_.owners.push_back(owner);
-  // The driver passes the new name to the engine a little later.
-  DeliverLater(random_.Below(20'000), [owner](Incarnation* now) { now->engine.SetOwner(owner); });
+  if (!IsPaused()) env_.store->Renew(index_);
 }
 
 void Server::DeliverLater(uint64_t delay_us, Input input) {
@@ -267,8 +262,8 @@ void Server::Receive(const Request& request) {
     if (request.kind == Request::Kind::kLook) {
       incarnation->engine.Look(caller, request.id, Now());
     } else {
-      incarnation->order.Called(caller, request);
-      incarnation->engine.Call(caller, {request.id, request.method, request.params, ToString(request.id)},
+      if (request.store_id == env_.setup->StoreIdOf(index_)) incarnation->order.Called(caller, request);
+      incarnation->engine.Call(caller, {request.id, request.method, request.params, ToString(request.id), request.store_id},
                                Now());
     }
     DeliverLater(request.timeout_ms * 1000, [this, caller](Incarnation* now) { Leave(now, caller); });

@@ -30,7 +30,7 @@ class Server::Sink : public RunSink {
   explicit Sink(Server* server) : server_(*server) {}
 
   void Progressed(RunId run, Progress progress) override;
-  void Finished(RunId run, RunResult result) override;
+  void Finished(RunId run, RunResult result, ProgramReport program) override;
 
  private:
   Server& server_;

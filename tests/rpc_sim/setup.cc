@@ -86,6 +86,7 @@ Setup DrawSetup(uint64_t seed) {
     setup.outages = Sometimes(&random, 2);
   }
   setup.fillings = Sometimes(&random, 2);
+  setup.has_load_balancer = setup.store == StoreKind::kLocal && setup.servers > 1 && random.Percent(60);
   return setup;
 }
 

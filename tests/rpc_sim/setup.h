@@ -28,7 +28,7 @@ inline constexpr uint64_t kSiteJumpMs = uint64_t{400} * 24 * 3600 * 1000;
 inline constexpr size_t kConcurrencyMax = 3;
 
 enum class StoreKind {
-  kLocal,   // Each server has a store on its own disk. A request id always goes to the same server.
+  kLocal,   // Each server has a store on its own disk.
   kShared,  // One store for all servers, behind a network.
 };
 
@@ -52,6 +52,9 @@ struct Setup {
   uint64_t seed = 0;
   StoreKind store = StoreKind::kLocal;
   size_t servers = 1;
+  // With local stores: the servers have one address, and each attempt reaches any of them. Otherwise a request
+  // id always goes to the same server.
+  bool has_load_balancer = false;
   size_t clients = 3;
   size_t jobs = 40;           // Calls of all clients together.
   uint64_t active_ms = 5000;  // The duration of the phase with faults and new calls.
@@ -70,6 +73,9 @@ struct Setup {
   size_t client_crashes = 0;
   size_t bursts = 0;
   size_t swaps = 0;  // Of a server's functions.
+
+  // The RequestStore::id at this server.
+  std::string StoreIdOf(size_t server) const { return std::to_string(store == StoreKind::kLocal ? server : 0); }
 
   // The limit on concurrent runs of a function at a server. After a swap, the runs of several registries
   // count together, and each registry has its own limit.

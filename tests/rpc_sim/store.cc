@@ -5,6 +5,7 @@
 #include <variant>
 
 #include "services/common/error.h"
+#include "tests/mutations/mutation.h"
 
 namespace lamppost::rpc::sim {
 namespace {
@@ -18,6 +19,14 @@ std::vector<RequestId> IdsOf(const StoreOperation& operation) {
     for (const auto& [id, revision] : expiration->records) ids.push_back(id);
   }
   return ids;
+}
+
+// Returns the server process on whose state the operation depends, or an empty string.
+std::string OwnerIn(const StoreOperation& operation) {
+  if (const auto* find = std::get_if<FindOwner>(&operation)) return find->owner;
+  if (const auto* replace = std::get_if<ReplaceRecord>(&operation)) return replace->dead_owner;
+  if (const auto* expiration = std::get_if<ExpireRecords>(&operation)) return expiration->dead_owner;
+  return "";
 }
 
 const char* NameOf(const StoreOperation& operation) {
@@ -64,10 +73,12 @@ StoreAnswer Store::ApplyToTable(size_t server, const NumberedOperation& operatio
   static constexpr const char* kVerdicts[] = {"done", "conflict", "expired"};
   std::vector<RequestId> present = IdsOf(operation.operation);
   std::erase_if(present, [&](const RequestId& id) { return table_.records().count(id) == 0; });
+  const std::string owner = OwnerIn(operation.operation);
+  const bool is_owner_alive = !owner.empty() && IsAlive(owner) && !lost_names_.contains(owner);
+  is_owner_alive ? table_.AddOwner(owner) : table_.RemoveOwner(owner);
+  if (is_owner_alive && !IsRead(operation.operation)) env_.journal->Count("owners returned just in time");
   StoreAnswer answer = table_.Apply(operation);
-  if (const auto* find = std::get_if<FindOwner>(&operation.operation)) {
-    answer.owner_is_alive = IsAlive(find->owner);
-  } else if (const auto* reserve = std::get_if<ReserveClock>(&operation.operation)) {
+  if (const auto* reserve = std::get_if<ReserveClock>(&operation.operation)) {
     clock_limits_[server] = std::max(clock_limits_[server], reserve->limit);
   }
   env_.journal->Log("store: S", server, " ", Describe(operation.operation), ": ",
@@ -82,7 +93,7 @@ StoreAnswer Store::ApplyToTable(size_t server, const NumberedOperation& operatio
   } else if (const auto* replace = std::get_if<ReplaceRecord>(&operation.operation)) {
     env_.oracle->Stored(replace->id, replace->value);
   } else if (const auto* expiration = std::get_if<ExpireRecords>(&operation.operation)) {
-    env_.oracle->ExpiryBoundRaised(expiration->expiry_bound_ms);
+    if (!is_owner_alive) env_.oracle->ExpiryBoundRaised(expiration->expiry_bound_ms);
     for (const RequestId& id : present) {
       if (table_.records().count(id) == 0) env_.oracle->Deleted(id, expiration->expiry_bound_ms);
     }
@@ -160,21 +171,15 @@ bool SharedStore::IsReached(size_t server) {
   return now_ms >= down_until_ms_ && now_ms >= incarnations_[server].cut_until_ms;
 }
 
-std::string SharedStore::NewLease(size_t server) {
-  Incarnation& incarnation = incarnations_[server];
-  incarnation.owner = absl::StrCat("S", server, ".", incarnation.number, ".", ++incarnation.leases);
-  leases_[incarnation.owner] = env_.scheduler->now_ms() + env_.setup->lease_ms;
-  return incarnation.owner;
-}
-
 std::optional<Store::Opened> SharedStore::Open(size_t server, AnswerFn on_answer) {
   if (!IsReached(server)) return std::nullopt;
   Incarnation& incarnation = incarnations_[server];
   incarnation.open = true;
   ++incarnation.number;
-  incarnation.leases = 0;
+  incarnation.owner = absl::StrCat("S", server, ".", incarnation.number);
+  leases_[incarnation.owner] = env_.scheduler->now_ms() + env_.setup->lease_ms;
   incarnation.on_answer = std::move(on_answer);
-  return Opened{NewLease(server), clock_limits_[server]};
+  return Opened{incarnation.owner, clock_limits_[server]};
 }
 
 void SharedStore::Close(size_t server) {
@@ -188,15 +193,15 @@ bool SharedStore::IsAlive(const std::string& owner) {
   return lease != leases_.end() && env_.scheduler->now_ms() < lease->second;
 }
 
-std::string SharedStore::Renew(size_t server) {
-  Incarnation& incarnation = incarnations_[server];
-  if (!IsReached(server)) return incarnation.owner;
-  if (!IsAlive(incarnation.owner)) {
+void SharedStore::Renew(size_t server) {
+  if (!IsReached(server)) return;
+  const std::string& owner = incarnations_[server].owner;
+  if (!IsAlive(owner)) {
     env_.journal->Strike(Fault::kLeaseLost);
-    return NewLease(server);
+    env_.journal->Log(owner, " has lost its lease, and gets a new one");
+    if (mutation::IsActive(Mutation::kNewNameAfterOutage)) lost_names_.insert(owner);
   }
-  leases_[incarnation.owner] = env_.scheduler->now_ms() + env_.setup->lease_ms;
-  return incarnation.owner;
+  leases_[owner] = env_.scheduler->now_ms() + env_.setup->lease_ms;
 }
 
 void SharedStore::Answer(size_t server, uint64_t incarnation, StoreAnswer answer) {

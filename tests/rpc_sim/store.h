@@ -8,6 +8,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -46,9 +47,9 @@ class Store {
   virtual void Crash(size_t server) = 0;
   // Ends the incarnation in order.
   virtual void Close(size_t server) = 0;
-  // Renews the server's lease; call it regularly. Returns the owner name, which changes if the lease had
-  // expired.
-  virtual std::string Renew(size_t server) = 0;
+  // Renews the server's lease, or gets a new one if it has expired. Call it regularly.
+  virtual void Renew(size_t server) {}
+  // Whether the process with this name has a lease.
   virtual bool IsAlive(const std::string& owner) = 0;
 
   // Lets the store refuse all operations but reads. As in etcd, some of them take effect nevertheless.
@@ -68,6 +69,7 @@ class Store {
   Random random_;
   bool healed_ = false;
   std::map<size_t, uint64_t> clock_limits_;  // By server.
+  std::set<std::string> lost_names_;  // Only with the deliberate bug kNewNameAfterOutage.
 
  private:
   StoreAnswer ApplyToTable(size_t server, const NumberedOperation& operation);
@@ -86,7 +88,6 @@ class LocalStore : public Store {
   void Submit(size_t server, NumberedOperation operation) override;
   void Crash(size_t server) override;
   void Close(size_t server) override;
-  std::string Renew(size_t) override { return owner_; }
   bool IsAlive(const std::string& owner) override { return owner == owner_; }
 
  private:
@@ -114,7 +115,7 @@ class SharedStore : public Store {
   void Submit(size_t server, NumberedOperation operation) override;
   void Crash(size_t server) override { incarnations_[server].open = false; }
   void Close(size_t server) override;
-  std::string Renew(size_t server) override;
+  void Renew(size_t server) override;
   bool IsAlive(const std::string& owner) override;
 
   // Makes the store unreachable for one server.
@@ -128,13 +129,11 @@ class SharedStore : public Store {
   struct Incarnation {
     bool open = false;
     uint64_t number = 0;
-    uint64_t leases = 0;  // The number of leases in this incarnation.
     std::string owner;
     AnswerFn on_answer;
     uint64_t cut_until_ms = 0;
   };
   bool IsReached(size_t server);
-  std::string NewLease(size_t server);
   void Answer(size_t server, uint64_t incarnation, StoreAnswer answer);
 
   std::map<size_t, Incarnation> incarnations_;

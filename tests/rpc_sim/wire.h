@@ -22,6 +22,7 @@ struct Request {
   RequestId id;
   std::string method;
   Json params;
+  std::string store_id;
   uint64_t timeout_ms = 0;  // From the arrival at the server.
 
   // Method and params, which must not change under the same id.

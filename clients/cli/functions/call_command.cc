@@ -99,22 +99,46 @@ client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
       [&](const rpc::v1::Progress& update) { ShowProgress(*context, update, &bar); }, call);
 }
 
+// Shows the ends of a program's two output streams, unless they are empty. `whose` refers to the program.
+std::string FormatOutputEnds(absl::string_view whose, absl::string_view output, absl::string_view error_output) {
+  std::string text;
+  const auto add_stream = [&](absl::string_view name, absl::string_view end) {
+    if (end.empty()) return;
+    absl::StrAppend(&text, "the end of ", whose, " ", name, ":\n");
+    for (const absl::string_view line : absl::StrSplit(absl::StripSuffix(end, "\n"), '\n'))
+      absl::StrAppend(&text, "  ", Printable(line), "\n");
+  };
+  add_stream("standard output", output);
+  add_stream("standard error output", error_output);
+  return text;
+}
+
+// Prints what the outcome says about its program, besides an error, which includes the program's output.
+// A successful call stays quiet, so that cron sends no mail for it.
+void PrintProgramReport(Context* context, const rpc::v1::Outcome& outcome) {
+  const Arguments& arguments = context->arguments();
+  std::ostream& err = *context->io().err;
+  const bool shows_output = outcome.has_unknown() || (outcome.has_result() && arguments.verb == Verb::kOutcome);
+  if (shows_output && arguments.format != OutputFormat::kJson)
+    err << FormatOutputEnds("the program's", outcome.output(), outcome.error_output());
+  if (const uint32_t count = outcome.killed_processes(); count > 0) {
+    err << "warning: the server killed " << count << (count == 1 ? " process that was" : " processes that were")
+        << " still running after the program had exited, so some work may be incomplete; make the script wait "
+           "for its background processes\n";
+  }
+  err << std::flush;
+}
+
 // Prints a result or a function's failure. Returns the exit code.
 int PrintOutcome(Context* context, const rpc::v1::Outcome& outcome, const Json& json) {
   const OutputFormat format = context->arguments().format;
   if (format == OutputFormat::kJson) *context->io().out << TerminalJson(json) << "\n" << std::flush;
-  switch (outcome.kind_case()) {
-    case rpc::v1::Outcome::kResult:
-      if (format != OutputFormat::kJson) context->Print(FormatValue(outcome.result(), format));
-      return kExitDone;
-    case rpc::v1::Outcome::kError:
-      if (format != OutputFormat::kJson) {
-        *context->io().err << FormatFunctionError(outcome.error(), context->io().err_colour) << std::flush;
-      }
-      return kExitFunctionFailed;
-    default:
-      return kExitUnknown;
-  }
+  if (format != OutputFormat::kJson && outcome.has_result()) context->Print(FormatValue(outcome.result(), format));
+  if (format != OutputFormat::kJson && outcome.has_error())
+    *context->io().err << FormatFunctionError(outcome.error(), context->io().err_colour);
+  PrintProgramReport(context, outcome);
+  if (outcome.has_result()) return kExitDone;
+  return outcome.has_error() ? kExitFunctionFailed : kExitUnknown;
 }
 
 // Returns the failure to report for a stored unknown outcome. A retry would return the same outcome.
@@ -251,6 +275,9 @@ void AddRun(const rpc::v1::Outcome& outcome, Json* object) {
   (*object)["started"] = TimestampJson(outcome.started());
   (*object)["finished"] = TimestampJson(outcome.finished());
   (*object)["run_duration"] = DurationText(MsOf(outcome.run_duration()));
+  if (!outcome.output().empty()) (*object)["output"] = outcome.output();
+  if (!outcome.error_output().empty()) (*object)["error_output"] = outcome.error_output();
+  if (outcome.killed_processes() > 0) (*object)["killed_processes"] = outcome.killed_processes();
 }
 
 std::vector<std::string> ParamsWords(const FunctionArguments& arguments, const rpc::Json& params) {
@@ -329,16 +356,7 @@ std::string FormatFunctionError(const rpc::v1::FunctionError& error, Colour colo
                    ": ", Printable(error.message()));
   if (error.has_exit_code()) absl::StrAppend(&text, " (exit code ", error.exit_code(), ")");
   if (error.has_signal()) absl::StrAppend(&text, " (signal ", error.signal(), ")");
-  text += "\n";
-  const auto add_stream = [&text](absl::string_view name, absl::string_view end) {
-    if (end.empty()) return;
-    absl::StrAppend(&text, "the end of its ", name, ":\n");
-    for (const absl::string_view line : absl::StrSplit(absl::StripSuffix(end, "\n"), '\n'))
-      absl::StrAppend(&text, "  ", Printable(line), "\n");
-  };
-  add_stream("standard output", error.output());
-  add_stream("standard error output", error.error_output());
-  return text;
+  return absl::StrCat(text, "\n", FormatOutputEnds("its", error.output(), error.error_output()));
 }
 
 std::string RetryCommand(const FunctionArguments& arguments, const rpc::Json& params,

@@ -2,6 +2,7 @@
 
 import enum
 import itertools
+import logging
 import math
 import time
 from typing import AbstractSet, Any, Dict, Iterable, Iterator, List, Mapping, NamedTuple, Optional, Union
@@ -23,6 +24,8 @@ from lamppost.rpc.v1 import function_service_pb2 as rpc
 FieldValue = Union[str, bytes]
 # Reads return a map as a dict, and a set as a set.
 Value = Union[str, bytes, Mapping[str, FieldValue], AbstractSet[str]]
+
+_log = logging.getLogger("lamppost")
 
 _FOREVER_S = 1e9
 _EXACT_INTEGER_MAX = 2**53  # The numbers of functions are doubles.
@@ -523,7 +526,7 @@ class Client:
         """Runs a function with JSON params, at most once per request id, and returns its result.
 
         If the function may run longer than timeout_s, create the Client with a larger timeout_s. Raises ValueError for
-        an integer beyond 2**53.
+        an integer beyond 2**53. Logs a warning if the server has killed processes that outlived the function's program.
         """
         _check_integers(dict(params or {}))
         request = rpc.CallRequest(method=method, request_id=request_id)
@@ -531,13 +534,23 @@ class Client:
         if _from_json(request.params) != dict(params or {}):
             raise ValueError("the params are not JSON: use text keys, and lists instead of tuples")
         outcome = self._router.call(request).outcome
+        if outcome.killed_processes:
+            _log.warning(
+                "call %s of %r: the server killed %d of the program's processes that were still running after the "
+                "program had exited, so some work may be incomplete; make the script wait for its background processes",
+                request.request_id,
+                method,
+                outcome.killed_processes,
+            )
         if outcome.HasField("error"):
             failed = FunctionFailed(outcome.error.message, outcome.error.reason, request.request_id)
             failed.output, failed.error_output = outcome.error.output, outcome.error.error_output
             raise failed
         if outcome.HasField("unknown"):
             reason = _name_of(rpc.UnknownOutcomeReason, outcome.unknown.reason)
-            raise OutcomeUnknown(outcome.unknown.message, reason, request.request_id)
+            unknown = OutcomeUnknown(outcome.unknown.message, reason, request.request_id)
+            unknown.output, unknown.error_output = outcome.output, outcome.error_output
+            raise unknown
         return _from_json(outcome.result)
 
     def _write(self, method: str, request: Any, session: Optional[Session], request_id: str = "", node: str = "") -> Any:

@@ -176,12 +176,16 @@ class OtherStore(Failure):
 
 
 class StoreReplaced(Failure):
-    """A function server has run nothing, because it has restarted with another request store."""
+    """A function server has run nothing, because it has another request store than the client expected."""
 
     is_server_fault = False
 
-    def __init__(self, address: str) -> None:
-        super().__init__(Code.UNAVAILABLE, f"{address} now has a different request store", was_sent=False)
+    def __init__(self, address: str, is_bound: bool) -> None:
+        if is_bound:
+            message = f"{address} no longer leads to the request store in which the call may have run"
+        else:
+            message = f"{address} leads to servers with different request stores"
+        super().__init__(Code.UNAVAILABLE, message, was_sent=False)
         self.reason = REQUEST_STORE_MISMATCH
 
 

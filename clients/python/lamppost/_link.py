@@ -1,6 +1,7 @@
 """A gRPC channel to one address. After a fault, a new link replaces it, and looks up the name again."""
 
 import contextlib
+import copy
 import ipaddress
 import math
 import socket
@@ -45,11 +46,21 @@ class Address:
         if scheme not in ("", "http", "https") or not host:
             raise ValueError(f"not an address such as 10.0.0.1:8000: {text!r}")
         self.text = text
+        self.endpoint = self.target  # Where to connect. The certificate is always checked against the target.
         self.name: Optional[str] = host  # None for an IP address.
         with contextlib.suppress(ValueError):
             ipaddress.ip_address(host)
             self.name = None
         self.credentials = grpc.ssl_channel_credentials() if scheme == "https" and credentials is None else credentials
+
+    def at(self, ip: str) -> "Address":
+        """Returns an address that connects only to this IP address of the name. REQUIRES: the address has a name."""
+        port = self.target.partition(":")[2] or "443"  # gRPC's default.
+        address = copy.copy(self)
+        address.endpoint = f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
+        address.text = f"{self.text} ({ip})"
+        address.name = None
+        return address
 
 
 class Link:
@@ -59,13 +70,17 @@ class Link:
     """
 
     def __init__(self, address: Address) -> None:
+        options = _CHANNEL_OPTIONS
+        if address.endpoint != address.target:
+            options = [*options, ("grpc.default_authority", address.target)]
         if address.credentials is None:
-            self._channel = grpc.insecure_channel(address.target, _CHANNEL_OPTIONS)
+            self._channel = grpc.insecure_channel(address.endpoint, options)
         else:
-            self._channel = grpc.secure_channel(address.target, address.credentials, _CHANNEL_OPTIONS)
+            self._channel = grpc.secure_channel(address.endpoint, address.credentials, options)
         self._name = address.name
         self._ips: Set[str] = set()  # All addresses that the name has had since the link was opened.
         self._lookup_due_at = 0.0 if address.name else math.inf
+        self._first_lookup_ended = threading.Event()
         self._has_moved = False
         self._users = 1
         self.is_closed = False
@@ -75,12 +90,6 @@ class Link:
         self.is_pair: Optional[bool] = None  # None until identify has got an answer.
         self.has_witness = False
         self.store_id = ""  # Of a function server's request store, once it is known.
-
-    @property
-    def has_several_ips(self) -> bool:
-        """The next link may lead to another server. A single one can have an IPv4 and an IPv6 address."""
-        ips = self._ips
-        return len(ips) > len({":" in ip for ip in ips})
 
     @property
     def is_full(self) -> bool:
@@ -193,6 +202,11 @@ class Link:
             lookup.join(_LOOKUP_WAIT_S)
         return self._has_moved
 
+    def await_ips(self, timeout_s: float) -> Optional[Set[str]]:
+        """Returns the IP addresses of the name: an empty set if no lookup has succeeded, and None if the first lookup
+        does not end in time. REQUIRES: the address has a name, and has_moved has been called."""
+        return self._ips if self._first_lookup_ended.wait(timeout_s) else None
+
     @contextlib.contextmanager
     def using_grpc(self) -> Iterator[grpc.Channel]:
         """Yields the channel, and turns gRPC's errors into Failure."""
@@ -227,6 +241,7 @@ class Link:
             self._has_moved = self._has_moved or not self._ips <= ips
             self._ips = ips
         self._lookup_due_at = time.monotonic() + _LOOKUP_INTERVAL_S
+        self._first_lookup_ended.set()
 
 
 def _signature(method: MethodDescriptor) -> Dict[str, Any]:

@@ -5,9 +5,9 @@ import math
 import threading
 import time
 import weakref
-from typing import Iterator, List, Optional
+from typing import Dict, Iterator, List, Optional
 
-from lamppost._failure import Failure, Interruption
+from lamppost._failure import Failure, Interruption, OtherStore
 from lamppost._fork import GUARD
 from lamppost._link import Address, Link
 from lamppost._session import Session
@@ -32,6 +32,8 @@ class Server:
         self._is_closed = False
         self._current: List[Link] = []  # For new attempts. This object is a user of each one.
         self._links: "weakref.WeakSet[Link]" = weakref.WeakSet()  # Also the replaced ones that still have calls.
+        self._members: Dict[str, Server] = {}  # By IP address.
+        self._all_members: "weakref.WeakSet[Server]" = weakref.WeakSet()  # Also the former ones that still have calls.
         self._rest_s = _REST_MIN_S
         self._returned_at = -math.inf
         self._check_due_at = math.inf
@@ -56,6 +58,34 @@ class Server:
             raise
         finally:
             link.release()
+
+    def members(self, timeout_s: float) -> List["Server"]:
+        """Returns a server for each IP address if the name leads to several servers, and otherwise only this server.
+
+        One IPv4 and one IPv6 address, as localhost has, are treated as one server. Raises Failure on a timeout.
+        """
+        if not self.address.name:
+            return [self]
+        with self.linked() as link:
+            ips = link.await_ips(timeout_s)
+        if ips is None:
+            raise OtherStore(f"the DNS lookup of {self.address.name} has not finished")
+        with GUARD.lock:
+            if self._is_closed:
+                raise Interruption(was_sent=False)
+            before = self._members
+            if ips:  # After a failed lookup, the known members stay.
+                is_single = len(ips) == len({":" in ip for ip in ips})
+                ips = set() if is_single else ips
+                self._members = {ip: before.get(ip) or Server(self.address.at(ip)) for ip in sorted(ips)}
+            members = list(self._members.values())
+            self._all_members.update(members)
+            former = [(member, link) for member in before.values() if member not in members for link in member._current]
+        for member, link in former:
+            member.retire(link)
+        for member in members:
+            member.check_if_due()
+        return members or [self]
 
     def retire(self, link: Link) -> None:
         """New attempts get new links, because the others share this one's fate. Calls in progress keep theirs."""
@@ -97,9 +127,11 @@ class Server:
     def close(self) -> None:
         with GUARD.lock:
             self._is_closed = True
-            links = list(self._links)
+            links, members = list(self._links), list(self._all_members)
         for link in links:
             link.close()
+        for member in members:
+            member.close()
 
     def _check(self, started_at: float) -> None:
         with contextlib.suppress(Failure), self.linked() as link:

@@ -67,6 +67,10 @@ class OutcomeUnknown(Error):
     retry. Read the key to find out.
     """
 
+    # As in FunctionFailed, if a server has cancelled the function when it shut down (the reason SHUT_DOWN).
+    output = ""
+    error_output = ""
+
 
 class ReplicasPending(Error):
     """The write is stored on one node, but not yet on as many nodes as requested.

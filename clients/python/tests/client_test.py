@@ -4,13 +4,14 @@ import concurrent.futures
 import json
 import math
 import random
+import shutil
 import time
 import unittest
 
 import grpc
 
 import lamppost
-from servers import ServerTest, SharedPairTest
+from servers import LoadBalancer, ServerTest, SharedPairTest
 from tests.support.nodes import PROGRAMS, FunctionServer, Node, start, temporary_folder, wait_for
 
 HOUR_S = 3600
@@ -364,11 +365,34 @@ class RequestStoresTest(ServerTest):
         self.runs.touch()
         # The first run lasts until its server dies.
         script = f"test -s {self.runs}; was_run=$?; echo run >>{self.runs}; test $was_run = 0 || sleep 600"
-        for name, command in {"pay": script, "fail": "echo step; echo why >&2; false"}.items():
-            (folder / f"{name}.json").write_text(json.dumps({"command": ["sh", "-c", command], "result": "text"}))
+        self.gate = self.runs.with_name("gate")
+        commands = {
+            "pay": script,
+            "fail": "echo step; echo why >&2; false",
+            "wait": f"echo step; echo why >&2; echo run >>{self.runs}; until test -e {self.gate}; do sleep 0.02; done",
+            "leak": "sleep 600 >/dev/null 2>&1 & printf done",
+        }
+        for name, command in commands.items():
+            manifest = {"command": ["sh", "-c", command], "result": "text"}
+            if name == "wait":
+                manifest.update(when_abandoned="kill", abandon_grace="1ms", concurrency_max=1)
+            (folder / f"{name}.json").write_text(json.dumps(manifest))
         self.a, self.b = (self.enterContext(FunctionServer("--functions-dir", folder, *options)) for _ in "ab")
         start(self.a, self.b)
         self.client = self.make_client(servers=[self.a.address, self.b.address])
+
+    def balance(self, mode, *servers):
+        balancer = self.enterContext(LoadBalancer(mode, *servers))
+        start(balancer)
+        return balancer
+
+    def start_call(self, client, method):
+        """Returns the future of a call, once its program has started."""
+        threads = concurrent.futures.ThreadPoolExecutor(1)
+        self.addCleanup(threads.shutdown, wait=False)
+        call = threads.submit(client.call, method)
+        wait_for("the run", self.runs.read_text)
+        return call
 
     def test_a_call_that_may_have_run_waits_for_its_store(self):
         self.start_servers()
@@ -401,6 +425,106 @@ class RequestStoresTest(ServerTest):
             self.assertEqual(self.client.call("add", {"a": 1, "b": 2}, request_id=request_id), 3)
             self.a.kill()
             start(self.a)
+
+    def test_only_a_call_that_has_not_run_moves_to_a_server_with_an_empty_store(self):
+        self.start_servers()
+        client = self.make_client(servers=self.a.address, timeout_s=3)
+        call = self.start_call(client, "pay")
+        self.a.cut_power()
+        shutil.rmtree(self.a.data)
+        start(self.a)
+        self.assertIsInstance(call.exception(), lamppost.OutcomeUnknown)
+        self.assertRaises(lamppost.OutcomeUnknown, client.call, "pay", request_id=call.exception().request_id)
+        self.assertEqual(self.runs.read_text(), "run\n")
+        self.assertEqual(client.call("add", {"a": 1, "b": 2}), 3)
+
+    def test_a_rejection_does_not_bind_the_callers_id_to_the_store_of_a_single_server(self):
+        self.start_servers("--request-store", "memory", "--drain-timeout", "1ms")
+        client = self.make_client(servers=self.a.address)
+        self.start_call(self.make_client(servers=self.a.address), "wait")
+        with concurrent.futures.ThreadPoolExecutor(1) as threads:
+            queued = threads.submit(client.call, "wait", request_id="queued")
+            wait_for("the call to be queued", lambda: "queued" in self.a.cli("calls", "-o", "raw"))
+            self.a.stop()
+            start(self.a)
+            self.gate.touch()
+            self.assertIn("step", queued.result())
+
+    def test_a_retry_finds_its_store_behind_a_load_balancer(self):
+        self.start_servers("--enable-faults")
+        self.gate.touch()
+        for mode in ("tcp", "http"):
+            with self.subTest(mode):
+                self.runs.write_text("")
+                for server in (self.a, self.b):
+                    server.cli("fault", "rpc", "lose-reply", "--times", 1)
+                self.make_client(servers=self.balance(mode, self.a, self.b).address).call("wait")
+                self.assertEqual(self.runs.read_text(), "run\n")
+
+    def test_new_calls_pass_a_load_balancer_that_takes_turns_for_each_request(self):
+        self.start_servers()
+        for servers in ([self.a, self.b], [self.a, self.b, self.b]):
+            client = self.make_client(servers=self.balance("http", *servers).address)
+            for request_id in ("", "", "", "own"):
+                self.assertEqual(client.call("add", {"a": 1, "b": 2}, request_id=request_id), 3)
+
+    def test_a_waiting_call_keeps_its_connection_when_another_thread_reconnects(self):
+        self.start_servers("--enable-faults")
+        client = self.make_client(servers=self.balance("tcp", self.a, self.b).address)
+        call = self.start_call(client, "wait")
+        for server in (self.a, self.b):
+            server.cli("fault", "rpc", "lose-reply", "--times", 1)
+        with self.assertLogs("lamppost"):  # The failed attempts.
+            self.assertEqual(client.call("add", {"a": 1, "b": 2}), 3)
+        self.gate.touch()
+        self.assertIn("step", call.result())
+        self.assertEqual(self.runs.read_text(), "run\n")
+
+    def test_a_new_id_of_the_caller_goes_to_the_lowest_store_id_in_any_order(self):
+        self.start_servers("--request-store", "memory")
+        clients = [self.client, self.make_client(servers=[self.b.address, self.a.address])]
+        store_id = lambda server: server.json("functions")["request_store_id"].encode()
+        for i, client in enumerate(clients):
+            client.call("echo", request_id=f"nightly-{i}")
+        lowest = min(self.a, self.b, key=store_id)
+        self.assertEqual(sorted(lowest.cli("calls", "-o", "raw").split()), ["nightly-0", "nightly-1"])
+
+    def test_an_outdated_store_id_does_not_decide_where_the_callers_id_goes(self):
+        self.start_servers()
+        third = self.enterContext(FunctionServer())
+        start(third)
+        low, middle, high = sorted([self.a, self.b, third], key=lambda each: each.json("functions")["request_store_id"])
+        replaced = self.behind_proxy(high)
+        client = self.make_client(servers=[middle.address, replaced.address])
+        client.call("echo", request_id="before")
+        replaced.port = low.port
+        replaced.cut()
+        client.call("echo", request_id="after")
+        self.assertEqual(low.cli("calls", "-o", "raw").split(), ["after"])
+
+    def test_a_run_that_a_shutdown_has_cancelled_keeps_its_output_and_its_store(self):
+        self.start_servers("--drain-timeout", "1ms")
+        proxy = self.behind_proxy(self.a)
+        client = self.make_client(servers=proxy.address)
+        call = self.start_call(client, "wait")
+        self.a.stop()
+        start(self.a)
+        error = call.exception()
+        self.assertEqual((error.reason, error.output, error.error_output), ("SHUT_DOWN", "step\n", "why\n"))
+        self.gate.touch()
+        proxy.port = self.b.port
+        proxy.cut()
+        with self.assertLogs("lamppost") as log, concurrent.futures.ThreadPoolExecutor(1) as threads:
+            retry = threads.submit(client.call, "wait", request_id=error.request_id)
+            wait_for("a rejection", lambda: retry.done() or any("no longer leads" in line for line in log.output))
+            proxy.port = self.a.port
+        self.assertEqual(getattr(retry.exception(), "reason", ""), "SHUT_DOWN")
+
+    def test_warns_of_killed_processes(self):
+        self.start_servers()
+        with self.assertLogs("lamppost", "WARNING") as log:
+            self.assertEqual(self.client.call("leak"), "done")
+        self.assertIn("killed 1 of the program's processes", log.output[0])
 
 
 if __name__ == "__main__":

@@ -13,12 +13,13 @@ import threading
 import time
 import traceback
 import unittest
+from unittest import mock
 
 import grpc
 
 import lamppost
 from servers import Proxy, ServerTest
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, temporary_folder, wait_for
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, start, temporary_folder, wait_for
 
 
 def follow(watch):
@@ -211,6 +212,56 @@ class NamesTest(ServerTest):
             old.loses_responses = False
             self.assertEqual(count.result(), 1)
         self.assertIsNone(self.connect(second).get("visits"))
+
+    def name_function_servers(self, *other_ips):
+        """Gives three servers the name fns.test. Returns them in the order of their addresses; the last has the lowest
+        store id."""
+        servers = [self.enterContext(FunctionServer()) for _ in range(3)]
+        start(*servers)
+        servers.sort(key=lambda server: server.json("functions")["request_store_id"], reverse=True)
+        for i, server in enumerate(servers):
+            self.place(server, 11 + i)
+        self.set_ips("127.0.0.11", "127.0.0.12", "127.0.0.13", *other_ips)
+        return servers
+
+    def set_ips(self, *ips):
+        with open(self._hosts, "w", encoding="ascii") as file:
+            file.writelines(f"{ip} fns.test\n" for ip in ips)
+
+    def test_the_callers_id_is_searched_at_all_addresses_of_a_name(self):
+        servers = self.name_function_servers("::1")  # Nothing listens at the IPv6 address.
+        name = f"fns.test:{self.port}"
+        client = self.make_client(servers=name)
+        servers[1].cli("call", "echo", "--request-id", "known")
+        PROGRAMS.run("--server", name, "call", "echo", "--request-id", "both")
+        for request_id in ("known", "both", "new"):
+            client.call("echo", request_id=request_id)
+        calls = lambda server: sorted(server.cli("calls", "-o", "raw").split())
+        self.assertEqual(list(map(calls, servers)), [[], ["known"], ["both", "new"]])
+
+        servers[1].kill()
+        with self.assertRaises(lamppost.OutcomeUnknown):
+            self.make_client(servers=name, timeout_s=0.5).call("echo", request_id="known")
+        self.assertNotIn("known", calls(servers[0]) + calls(servers[2]))
+
+    def test_a_name_of_one_server_is_not_searched(self):
+        self.place(self.start(FunctionServer()), 11)
+        for ips in (["127.0.0.11"], ["127.0.0.11", "::1"]):
+            self.set_ips(*ips)
+            with mock.patch("lamppost._call_router._Call._search", side_effect=AssertionError):
+                self.make_client(servers=f"fns.test:{self.port}").call("echo", request_id="own")
+
+    def test_the_certificate_at_each_address_is_checked_against_the_name(self):
+        folder = self.enterContext(temporary_folder())
+        PROGRAMS.run("tls", "init", folder, "server/A=fns.test", "user/ops=admin")
+        flags = [f"--tls-cert={folder}/server-A.crt", f"--tls-key={folder}/server-A.key", f"--tls-ca={folder}/ca.crt"]
+        server = self.start(FunctionServer(f"--access-file={folder}/access", *flags))
+        for number in (11, 12):
+            self.place(server, number)
+        self.set_ips("127.0.0.11", "127.0.0.12")
+        files = [(folder / name).read_bytes() for name in ("ca.crt", "user-ops.key", "user-ops.crt")]
+        client = self.make_client(servers=f"fns.test:{self.port}", credentials=grpc.ssl_channel_credentials(*files))
+        self.assertEqual(client.call("add", {"a": 1, "b": 2}, request_id="own"), 3)
 
 
 def fork_while_busy(nodes, servers):

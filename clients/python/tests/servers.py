@@ -1,12 +1,16 @@
 """Starts real servers, and puts proxies in front of them, so that the tests can disturb their connections."""
 
 import contextlib
+import os
+import shutil
 import socket
 import threading
 import unittest
 
 import lamppost
-from tests.support.nodes import PROGRAMS, Node, cluster, wait_for
+from tests.support.nodes import PROGRAMS, Node, Process, cluster, reserve_port, wait_for
+
+HAPROXY = shutil.which("haproxy", path=os.environ.get("PATH", "") + ":/usr/sbin")
 
 
 class Proxy:
@@ -63,6 +67,29 @@ class ProxiedServer(Proxy):
 
     def __getattr__(self, name):
         return getattr(self._server, name)
+
+
+class LoadBalancer(Process):
+    """HAProxy, which takes turns among servers: for each connection in the mode "tcp", for each request in "http"."""
+
+    def __init__(self, mode, *servers):
+        if not HAPROXY:
+            raise unittest.SkipTest("haproxy is not installed")
+        super().__init__()
+        self.port = reserve_port()
+        self.address = f"{self.host}:{self.port}"
+        protocol = "proto h2" if mode == "http" else ""
+        lines = ["global", "nbthread 1", "maxconn 100", "listen functions", f"mode {mode}", "balance roundrobin"]
+        lines += [f"bind {self.address} {protocol}"]
+        lines += [f"server s{i} {server.address} {protocol}" for i, server in enumerate(servers)]
+        (self.folder / "haproxy.cfg").write_text("\n".join(lines) + "\n")
+
+    def command(self):
+        return [HAPROXY, "-db", "-f", "haproxy.cfg"]
+
+    def is_ready(self):
+        socket.create_connection((self.host, self.port)).close()
+        return True
 
 
 @contextlib.contextmanager

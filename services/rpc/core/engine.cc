@@ -64,8 +64,12 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
     }
     // The old request has no callers, and only keeps its place in the queue. A retry inherits that place and
     // nothing else, so it looks up the function and the record afresh.
-    if (request->fingerprint == fingerprint) kept_place = request->place;
-    Erase(request);
+    if (request->fingerprint == fingerprint) {
+      kept_place = request->place;
+      Erase(request);
+    } else {
+      Drop(request, RequestIdReused());
+    }
   }
   if (absl::Status status = CheckAge(input, now); !status.ok()) return reject(status);
   if (absl::Status status = CheckCapacity(params.size()); !status.ok() && !kept_place) return reject(status);
@@ -233,11 +237,8 @@ void Engine::Drain(const Times& now) {
   draining_ = true;
   for (auto it = requests_.begin(); it != requests_.end();) {
     Request* const request = (it++)->second.get();
-    if (request->phase == Request::Phase::kVacant) {
-      Erase(request);
-    } else if (request->phase == Request::Phase::kWaiting) {
-      Reject(request, ShuttingDown());
-    }
+    if (request->phase == Request::Phase::kVacant || request->phase == Request::Phase::kWaiting)
+      Drop(request, ShuttingDown());
   }
 }
 

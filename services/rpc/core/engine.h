@@ -21,9 +21,10 @@
 // A second call with the same id joins the first one on this server. On another server, the second call finds
 // the record and waits while the record's owner is alive. If the owner is dead, the outcome becomes
 // "unknown", or, if the function is idempotent, a compare-and-swap takes the record over and the function
-// runs again. Nothing else starts a run, so a function that is not idempotent starts at most once. The
-// records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low Latency", SOSP
-// 2015).
+// runs again. Both changes take effect only if the owner is still dead, because a server that has merely lost
+// contact with the store can return. Nothing else starts a run, so a function that is not idempotent starts at
+// most once. The records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low
+// Latency", SOSP 2015).
 //
 // Calls get their slots in the order of their first arrival (engine_queue.cc). EndUnstartedRun decides
 // whether the id of a run that did not start is returned.
@@ -111,7 +112,7 @@ class Engine {
 
   void StoreAnswered(StoreAnswer answer, const Times& now);
   void Progressed(RunId run, Progress progress, const Times& now);
-  void Finished(RunId run, RunResult result, const Times& now);
+  void Finished(RunId run, RunResult result, ProgramReport program, const Times& now);
   // Processes timers. Call it at NextTickMs or shortly after.
   void Tick(const Times& now);
   // Returns when Tick is due next, on the clock of Times::steady_ms.
@@ -120,8 +121,6 @@ class Engine {
   // Replaces the set of functions. Runs in progress are not affected.
   void SetRegistry(std::shared_ptr<const Registry> registry) { registry_ = std::move(registry); }
   const std::shared_ptr<const Registry>& registry() const { return registry_; }
-  // Sets the owner name that is written into new records (see RequestStore::owner).
-  void SetOwner(std::string owner) { owner_ = std::move(owner); }
   // Asks the store to reserve clock counters beyond `counter`, so that LamportClock::Observe(counter)
   // succeeds once the store has responded.
   void Reserve(uint64_t counter);
@@ -183,6 +182,7 @@ class Engine {
   void Admit(Request* request, const Times& now);
   void AwaitSlot(Request* request, const Times& now);
   void RejectAndKeepPlace(Request* request, const absl::Status& status, const Times& now);
+  void Drop(Request* request, const absl::Status& cause);
   void CountAsWaiting(Request* request);
   void Enqueue(Request* request);
   void Dequeue(Request* request);
@@ -245,7 +245,7 @@ class Engine {
 
   const EngineOptions options_;
   LamportClock* const clock_;
-  std::string owner_;
+  const std::string owner_;
   std::shared_ptr<const Registry> registry_;
   ConcurrencyLimiter limiter_;
   Sweeper sweeper_;

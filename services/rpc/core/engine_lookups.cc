@@ -120,7 +120,7 @@ void Engine::LookAtOwner(Pending pending, const StoreAnswer& answer) {
     return ReplyToLook(pending.caller, std::move(info));
   }
   SetOutcome(&pending.record, ServerCrashed());
-  ReplaceRecord replace{pending.id, pending.revision, Encode(pending.record)};
+  ReplaceRecord replace{pending.id, pending.revision, Encode(pending.record), pending.record.owner};
   SubmitLook(std::move(replace), std::move(pending));
 }
 
@@ -151,8 +151,7 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   }
 }
 
-// Gives a stray record the outcome "unknown". A record becomes stray if this server's CreateRecord times out,
-// but takes effect later, after the engine has dropped the request. The record then names a live owner that
+// Gives a stray record the outcome "unknown". A record becomes stray if this server's CreateRecord or takeover times out, but takes effect later, after the engine has dropped the request. The record then names a live owner that
 // runs nothing, so other servers would wait for it forever. If the sweeper has merely read an outdated
 // version of the record, the compare-and-swap fails.
 void Engine::EndIfStray(const StoredRecord& stored) {

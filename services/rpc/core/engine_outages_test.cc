@@ -53,6 +53,15 @@ TEST_F(EngineOutageTest, AFullStoreRejectsNewCallsButReplaysOutcomesUntilItHasRo
   EXPECT_EQ(server_.starts().size(), 2u);
 }
 
+TEST_F(EngineOutageTest, ARunIsNotAbandonedWhileTheServerIsUnhealthy) {
+  const CallerId caller = Call(1, "killable");
+  server_.FailWrites(full_);
+  Call(2);
+  server_.Leave(caller);  // Its attempt has timed out, and clients send nothing to an unhealthy server.
+  server_.Pass(300);
+  EXPECT_TRUE(server_.kills().empty());
+}
+
 TEST_F(EngineOutageTest, ARejectedCallNeitherStartsLaterNorSpendsItsId) {
   const CallerId first = server_.Call(Job(1), "serial");
   const CallerId queued = server_.Call(Job(2), "serial");

@@ -39,7 +39,7 @@ void Engine::Admit(Request* request, const Times& now) {
 void Engine::AwaitSlot(Request* request, const Times& now) {
   Enqueue(request);
   if (request->callers.empty()) return RejectAndKeepPlace(request, AllCallersLeft(), now);
-  if (draining_) return Reject(request, ShuttingDown());
+  if (draining_) return Drop(request, ShuttingDown());
   request->phase = Request::Phase::kWaiting;
   CountAsWaiting(request);
 }
@@ -54,12 +54,22 @@ void Engine::RejectAndKeepPlace(Request* request, const absl::Status& status, co
   CountAsWaiting(request);
 }
 
+// Removes a queued call for good, and reports that for the log, because its callers may have left already.
+void Engine::Drop(Request* request, const absl::Status& cause) {
+  output_.dropped_calls.push_back({request->input.method, request->input.id_text, cause});
+  if (request->phase != Request::Phase::kVacant) RejectCallers(request, cause);
+  Erase(request);
+}
+
 // If the queue overflows, rejects its last call, which need not be this one.
 void Engine::CountAsWaiting(Request* request) {
   const FunctionSpec& spec = request->function->spec;
   const std::optional<RequestId> last =
       limiter_.Wait(request->input.method, request->place, spec.concurrency_max, spec.queue_max);
-  if (last) Reject(requests_.at(*last).get(), FunctionBusy(spec));
+  if (!last) return;
+  Request* const surplus = requests_.at(*last).get();
+  // A caller that still waits gets the error and retries, so its call is not lost.
+  surplus->callers.empty() ? Drop(surplus, FunctionBusy(spec)) : Reject(surplus, FunctionBusy(spec));
 }
 
 void Engine::Enqueue(Request* request) {

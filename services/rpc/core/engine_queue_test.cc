@@ -42,6 +42,11 @@ class EngineQueueTest : public ::testing::Test {
     }
     return numbers;
   }
+  std::vector<std::string> DropReasons() const {
+    std::vector<std::string> reasons;
+    for (const DroppedCall& call : server_.dropped_calls()) reasons.push_back(ErrorReason(call.cause));
+    return reasons;
+  }
 
   const uint64_t kept_ms_ = EngineOptions().place_kept_ms;
   RecordTable table_;
@@ -80,6 +85,7 @@ TEST_F(EngineQueueTest, CallsWithoutCallersNeverStartAndLoseTheirPlacesTogether)
   server_.Pass(kept_ms_);
   Deploy(&server_, 2);
   EXPECT_THAT(RunAll(&server_), ElementsAre(1, 4, 5, 2));
+  EXPECT_THAT(DropReasons(), ElementsAre("CANCELLED", "CANCELLED"));
   EXPECT_TRUE(server_.engine()->IsIdle());
 }
 
@@ -127,6 +133,7 @@ TEST_F(EngineQueueTest, AShutdownStartsNoQueuedCallAndKeepsNoPlaces) {
   EXPECT_THAT(RunAll(&server_), ElementsAre(1));
   EXPECT_EQ(AnswerOf(server_, waiting), "SHUTTING_DOWN");
   EXPECT_EQ(AnswerOf(server_, looking), "SHUTTING_DOWN");
+  EXPECT_THAT(DropReasons(), ElementsAre("SHUTTING_DOWN", "SHUTTING_DOWN", "SHUTTING_DOWN"));
   EXPECT_EQ(table_.records().size(), 1u);
   EXPECT_TRUE(server_.engine()->IsIdle());
 }

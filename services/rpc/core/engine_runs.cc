@@ -39,6 +39,7 @@ void Engine::BeginRecording(Request* request, const Times& now) {
   LAMPPOST_CHECK(!takes_over || request->record.repeat == Repeat::kIdempotent,
                  "only an idempotent run may be repeated");
   const uint64_t first_seen_ms = takes_over ? request->record.first_seen_ms : now.wall_ms;
+  const std::string dead_owner = request->record.owner;
   request->run = next_run_++;
   Record& record = request->record;
   record = Record();
@@ -51,7 +52,7 @@ void Engine::BeginRecording(Request* request, const Times& now) {
   record.started = NextTimestamp();
   request->phase = Request::Phase::kRecording;
   if (takes_over) {
-    SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(record)});
+    SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(record), dead_owner});
   } else {
     SubmitFor(request, CreateRecord{request->id(), Encode(record)});
   }
@@ -108,7 +109,7 @@ void Engine::Progressed(RunId run, Progress progress, const Times&) {
   request->progress = std::move(progress);
 }
 
-void Engine::Finished(RunId run, RunResult result, const Times& now) {
+void Engine::Finished(RunId run, RunResult result, ProgramReport program, const Times& now) {
   const auto it = runs_.find(run);
   if (it == runs_.end()) return;
   Request* const request = it->second;
@@ -116,10 +117,12 @@ void Engine::Finished(RunId run, RunResult result, const Times& now) {
   runs_.erase(it);
   ReleaseSlot(request);
   Outcome outcome = OutcomeOf(request, std::move(result), now);
+  outcome.program = std::move(program);
   const std::string& reason = outcome.error.reason;
   const bool shut_down = reason == kKilled && request->kill_reason == kShutDown;
   const bool is_unstarted = reason == kNotStarted;
   request->report->elapsed_ms = outcome.elapsed_ms;
+  request->report->killed_processes = outcome.program.killed_processes;
   if (request->record.repeat == Repeat::kIdempotent &&
       (shut_down || (is_unstarted && killing_ && request->has_taken_over))) {
     // The shutdown has interrupted an idempotent run. Leave the record without an outcome, so that a retry
@@ -129,6 +132,7 @@ void Engine::Finished(RunId run, RunResult result, const Times& now) {
     Reject(request, RunInterrupted());
   } else if (shut_down) {
     Outcome unknown = UnknownOutcome(kShutDown, "the server was shut down while the function ran");
+    unknown.program = std::move(outcome.program);
     unknown.elapsed_ms = outcome.elapsed_ms;
     StoreOutcome(request, std::move(unknown));
   } else if (is_unstarted) {
@@ -193,7 +197,8 @@ void Engine::StoreOutcome(Request* request, Outcome outcome) {
   SetOutcome(&request->record, std::move(outcome));
   request->phase = Request::Phase::kStoring;
   ClearTimer(request);
-  SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(request->record)});
+  const std::string dead_owner = request->record.owner == owner_ ? "" : request->record.owner;
+  SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(request->record), dead_owner});
 }
 
 void Engine::SetOutcome(Record* record, Outcome outcome) {
@@ -213,16 +218,17 @@ void Engine::Kill(Request* request, absl::string_view reason) {
 // Handles the request's timer. In kRunning, the timer enforces the time limit and abandon_at_ms. In kVacant,
 // it ends the wait for a retry. In any other phase, it submits a delayed store operation.
 void Engine::HandleTimer(Request* request, const Times& now) {
-  if (request->phase == Request::Phase::kVacant) return Erase(request);
+  if (request->phase == Request::Phase::kVacant) return Drop(request, AllCallersLeft());
   if (request->phase != Request::Phase::kRunning) {
     LAMPPOST_CHECK(request->next_operation.has_value(), "a timer has nothing to do");
     StoreOperation operation = *std::move(request->next_operation);
     request->next_operation.reset();
     return SubmitFor(request, std::move(operation));
   }
-  // A draining server rejects retries, so a caller whose attempt has timed out cannot rejoin the run. Do not
-  // kill the run as abandoned in that case.
-  if (draining_) request->abandon_at_ms.reset();
+  // A caller whose attempt has timed out cannot rejoin the run while the server drains, or while its store is
+  // unavailable or full: the server then reports itself as unhealthy, so clients send it nothing. Such a run
+  // is not abandoned.
+  if (draining_ || !StoreRefusal().ok()) request->abandon_at_ms.reset();
   if (now.steady_ms >= request->started_ms + request->function->spec.time_limit_ms) {
     Kill(request, reasons::kTimeLimit);
   } else if (request->abandon_at_ms && now.steady_ms >= *request->abandon_at_ms) {

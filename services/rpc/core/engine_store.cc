@@ -235,7 +235,7 @@ void Engine::OwnerChecked(Request* request, bool is_alive, const Times& now) {
 // | verdict  | record in the store | meaning                                                             |
 // | done     |                     | the record of this run is durable                                   |
 // | conflict | of this run         | the same, but the answer to an earlier attempt was lost             |
-// | conflict | of another run      | another call came first: see RecordFound                            |
+// | conflict | of another run      | another call came first, or the owner is back: see RecordFound      |
 // | conflict | none                | the record to take over has been deleted: start again as a new call |
 // | expired  | none                | the id is covered by an expiry bound                                |
 void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
@@ -268,7 +268,7 @@ void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, cons
 // | conflict | none                | yes      | the record has expired during the run: the outcome is lost |
 // | conflict | none                | no       | the owner deleted it before the run started (see ReturnId) |
 // | conflict | with this outcome   | either   | it is durable, but an earlier answer was lost              |
-// | conflict | any other           | either   | another server has decided first: see RecordFound          |
+// | conflict | any other           | either   | another server came first, or the owner is back            |
 void Engine::StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
   if (answer.verdict == StoreAnswer::Verdict::kDone) return ReplyStored(request);
   const Outcome& outcome = request->record.outcome;

@@ -235,6 +235,26 @@ TEST_F(EngineRecoveryTest, OwnerWithAnExpiredLeaseReturnsTheRecordedOutcome) {
   EXPECT_TRUE(server_.ReplyOf(slow)->outcome == other.ReplyOf(retry)->outcome);
 }
 
+TEST_F(EngineRecoveryTest, AnOwnerThatReturnsJustInTimeKeepsItsRun) {
+  for (const std::string method : {"once", "again"}) {
+    const RequestId id = IdAt(kWallMs, method == "once" ? 1 : 2);
+    const CallerId caller = server_.Call(id, method);
+    server_.Settle();
+    EngineServer other(&table_, "T");
+    table_.RemoveOwner("S");
+    const CallerId retry = other.Call(id, method);
+    while (!std::holds_alternative<ReplaceRecord>(other.next_operation().operation)) other.Step();
+    table_.AddOwner("S");  // The other server has already found it dead.
+    other.Settle();
+    EXPECT_TRUE(other.starts().empty()) << method;
+    server_.Finish(server_.last_run(), "1");
+    server_.Settle();
+    other.Pass(1000);
+    EXPECT_EQ(server_.ReplyOf(caller)->outcome.result, "1") << method;
+    EXPECT_EQ(other.ReplyOf(retry)->outcome.result, "1") << method;
+  }
+}
+
 TEST_F(EngineRecoveryTest, CountsOnlyOutcomesThatThisServerHasStored) {
   server_.Call(kId, "once");
   server_.Settle();
@@ -266,10 +286,11 @@ TEST_F(EngineRecoveryTest, ShutdownKillsRunsAndRecordsUnknownOutcomes) {
   server_.engine()->KillAll(*server_.now());
   server_.Settle();
   ASSERT_EQ(server_.kills().size(), 2u);
-  for (const RunId run : std::vector<RunId>(server_.kills())) server_.FinishKilled(run);
+  for (const RunId run : std::vector<RunId>(server_.kills())) server_.FinishKilled(run, {"step 7\n", "", 0});
   server_.Settle();
   EXPECT_TRUE(server_.engine()->IsIdle());
   EXPECT_EQ(server_.ReplyOf(once)->outcome.error.reason, "SHUT_DOWN");
+  EXPECT_EQ(server_.ReplyOf(once)->outcome.program.output, "step 7\n");
   EXPECT_EQ(ReasonOf(server_, again), "RUN_INTERRUPTED");
   EXPECT_EQ(ReasonOf(server_, unstarted), "SHUTTING_DOWN");
   EXPECT_EQ(table_.records().count(third), 0u);

@@ -42,8 +42,17 @@ struct FunctionError {
   std::string message;
   std::optional<int> exit_code;
   std::optional<int> signal;
-  std::string error_output;  // The end of the standard error; at most kErrorOutputBytesMax; valid UTF-8.
-  std::string output = {};   // The end of the standard output, in the same form.
+};
+
+// What a run's program has left besides its result or error. Empty for a built-in function.
+struct ProgramReport {
+  // The end of the standard output: at most kErrorOutputBytesMax of valid UTF-8. Empty if the standard output
+  // has become the result.
+  std::string output;
+  std::string error_output;       // The end of the standard error, in the same form.
+  uint32_t killed_processes = 0;  // Processes that were killed because they outlived the program.
+
+  bool operator==(const ProgramReport&) const = default;
 };
 
 inline constexpr size_t kFunctionNameBytesMax = 64;
@@ -86,7 +95,7 @@ class RunSink {
  public:
   virtual ~RunSink() = default;
   virtual void Progressed(RunId run, Progress progress) = 0;
-  virtual void Finished(RunId run, RunResult result) = 0;
+  virtual void Finished(RunId run, RunResult result, ProgramReport program) = 0;
 };
 
 // Runs one function. Thread-safe and non-blocking. Implementations are in services/rpc/functions.

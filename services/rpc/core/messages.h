@@ -59,7 +59,15 @@ struct RunReport {
   std::string outcome = "unknown";  // "result", "unknown", or the reason of the failure.
   std::string cause;                // If the program did not start: the reason.
   uint64_t elapsed_ms = 0;
-  bool is_stored = false;  // The store has confirmed this outcome.
+  uint32_t killed_processes = 0;  // As in ProgramReport.
+  bool is_stored = false;         // The store has confirmed this outcome.
+};
+
+// A call that has left its function's queue without a run, for the server's log.
+struct DroppedCall {
+  std::string method;
+  std::string id_text;
+  absl::Status cause;
 };
 
 struct EngineOutput {
@@ -91,6 +99,7 @@ struct EngineOutput {
   std::vector<LookReply> look_replies;
   std::vector<ProgressUpdate> progress_updates;
   std::vector<RunReport> run_reports;  // One for each start.
+  std::vector<DroppedCall> dropped_calls;
 };
 
 }  // namespace lamppost::rpc

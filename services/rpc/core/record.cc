@@ -36,6 +36,13 @@ Json ToJson(const Timestamp& timestamp) {
       {timestamp.counter, timestamp.origin.node_id, absl::StrCat(timestamp.origin.incarnation)});
 }
 
+// The members go beside a result, or into an error, where 1.0.0 expects them.
+void AddMembers(const ProgramReport& program, Json* json) {
+  if (!program.output.empty()) (*json)["output"] = program.output;
+  if (!program.error_output.empty()) (*json)["error_output"] = program.error_output;
+  if (program.killed_processes > 0) (*json)["killed_processes"] = program.killed_processes;
+}
+
 Json ToJson(const Outcome& outcome) {
   Json json = {{"started", ToJson(outcome.started)},
                {"finished", ToJson(outcome.finished)},
@@ -43,13 +50,13 @@ Json ToJson(const Outcome& outcome) {
   if (outcome.kind == Outcome::Kind::kResult) {
     // As text, so that it is preserved byte for byte.
     json["result"] = outcome.result;
+    AddMembers(outcome.program, &json);
     return json;
   }
   Json error = {{"reason", outcome.error.reason}, {"message", outcome.error.message}};
   if (outcome.error.exit_code) error["exit_code"] = *outcome.error.exit_code;
   if (outcome.error.signal) error["signal"] = *outcome.error.signal;
-  if (!outcome.error.error_output.empty()) error["error_output"] = outcome.error.error_output;
-  if (!outcome.error.output.empty()) error["output"] = outcome.error.output;
+  AddMembers(outcome.program, &error);
   json[outcome.kind == Outcome::Kind::kError ? "error" : "unknown"] = std::move(error);
   return json;
 }
@@ -108,9 +115,16 @@ FunctionError ReadError(const Json& json, Reader* reader) {
   error.message = reader->Text(json, "message");
   error.exit_code = reader->MaybeInt(json, "exit_code");
   error.signal = reader->MaybeInt(json, "signal");
-  if (json.contains("error_output")) error.error_output = reader->Text(json, "error_output");
-  if (json.contains("output")) error.output = reader->Text(json, "output");
   return error;
+}
+
+ProgramReport ReadProgramReport(const Json& json, Reader* reader) {
+  ProgramReport program;
+  if (json.contains("output")) program.output = reader->Text(json, "output");
+  if (json.contains("error_output")) program.error_output = reader->Text(json, "error_output");
+  const int killed_processes = reader->MaybeInt(json, "killed_processes").value_or(0);
+  if (reader->Expect(killed_processes >= 0)) program.killed_processes = killed_processes;
+  return program;
 }
 
 Outcome ReadOutcome(const Json& json, Reader* reader) {
@@ -122,12 +136,15 @@ Outcome ReadOutcome(const Json& json, Reader* reader) {
   if (json.contains("result")) {
     outcome.kind = Outcome::Kind::kResult;
     outcome.result = reader->Text(json, "result");
+    outcome.program = ReadProgramReport(json, reader);
   } else if (json.contains("error")) {
     outcome.kind = Outcome::Kind::kError;
     outcome.error = ReadError(json["error"], reader);
+    outcome.program = ReadProgramReport(json["error"], reader);
   } else if (reader->Expect(json.contains("unknown"))) {
     outcome.kind = Outcome::Kind::kUnknown;
     outcome.error = ReadError(json["unknown"], reader);
+    outcome.program = ReadProgramReport(json["unknown"], reader);
   }
   return outcome;
 }
@@ -176,7 +193,7 @@ std::string Dump(const Json& json) {
 
 auto Members(const Outcome& o) {
   return std::tie(o.kind, o.result, o.error.reason, o.error.message, o.error.exit_code, o.error.signal,
-                  o.error.error_output, o.error.output, o.started, o.finished, o.elapsed_ms);
+                  o.program, o.started, o.finished, o.elapsed_ms);
 }
 
 }  // namespace

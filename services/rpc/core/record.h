@@ -21,6 +21,7 @@ struct Outcome {
   Kind kind = Kind::kUnknown;
   std::string result;   // kResult: JSON.
   FunctionError error;  // kError; kUnknown with reason and message.
+  ProgramReport program;
   Timestamp started;
   Timestamp finished;
   uint64_t elapsed_ms = 0;

@@ -43,7 +43,8 @@ void RecordTable::Do(const CreateRecord& create, StoreAnswer* answer) {
 
 void RecordTable::Do(const ReplaceRecord& replace, StoreAnswer* answer) {
   const auto found = records_.find(replace.id);
-  if (found == records_.end() || found->second.revision != replace.revision) {
+  if (found == records_.end() || found->second.revision != replace.revision ||
+      owners_.contains(replace.dead_owner)) {
     answer->verdict = StoreAnswer::Verdict::kConflict;
     if (found != records_.end()) answer->record = found->second;
     return;
@@ -60,6 +61,7 @@ bool RecordTable::IsExpired(const RequestId& id) const {
 }
 
 void RecordTable::Do(const ExpireRecords& expiration, StoreAnswer*) {
+  if (owners_.contains(expiration.dead_owner)) return;
   expiry_bounds_.Raise(expiration.expiry_bound_ms);
   for (const auto& [id, revision] : expiration.records) {
     const auto found = records_.find(id);

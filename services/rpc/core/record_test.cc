@@ -29,6 +29,7 @@ Record FinishedRecord() {
   record.outcome.started = record.started;
   record.outcome.finished = {6, {"S", uint64_t{1} << 63}};
   record.outcome.elapsed_ms = 12;
+  record.outcome.program = {"a log\n", "a warning\n", 1};
   return record;
 }
 
@@ -52,11 +53,12 @@ TEST(RecordTest, RoundTripsErrorsAndUnknownOutcomes) {
   record.repeat = Repeat::kOnce;
   record.outcome = Outcome();
   record.outcome.kind = Outcome::Kind::kError;
-  record.outcome.error = {"SIGNAL", "it was ended", 3, 9, "last words\n", "first words\n"};
+  record.outcome.error = {"SIGNAL", "it was ended", 3, 9};
+  record.outcome.program = {"first words\n", "last words\n", 2};
   EXPECT_TRUE(DecodeRecord(Encode(record))->outcome == record.outcome);
   EXPECT_EQ(DecodeRecord(Encode(record))->repeat, Repeat::kOnce);
   record.outcome.kind = Outcome::Kind::kUnknown;
-  record.outcome.error = {"SERVER_CRASHED", "gone", {}, {}, ""};
+  record.outcome.error = {"SERVER_CRASHED", "gone", {}, {}};
   EXPECT_TRUE(DecodeRecord(Encode(record))->outcome == record.outcome);
 }
 
@@ -96,7 +98,7 @@ TEST(RecordTest, RejectsTruncatedOrIncompleteRecords) {
 TEST(RecordTest, RejectsInvalidFieldValues) {
   Record record = FinishedRecord();
   record.outcome.kind = Outcome::Kind::kError;
-  record.outcome.error = {"EXIT_CODE", "it ended", 3, {}, ""};
+  record.outcome.error = {"EXIT_CODE", "it ended", 3, {}};
   Json json = ParseJson(Encode(record), 10'000).value();
   ASSERT_TRUE(DecodeRecord(json.dump()).ok());
   json["outcome"]["error"]["exit_code"] = (uint64_t{1} << 32) + 3;

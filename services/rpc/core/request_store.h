@@ -66,6 +66,9 @@ struct ReplaceRecord {
   RequestId id;
   uint64_t revision = 0;
   std::string value;
+  // Set if the record is taken from an owner that FindOwner has reported as dead. If that owner has returned
+  // since, the result is kConflict, too. A store whose owners never return may ignore this field.
+  std::string dead_owner = {};
 };
 
 // Raises the expiry bound of the day that contains expiry_bound_ms (unless that is 0), and deletes each
@@ -74,6 +77,7 @@ struct ReplaceRecord {
 struct ExpireRecords {
   uint64_t expiry_bound_ms = 0;
   std::vector<std::pair<RequestId, uint64_t>> records;  // At most kExpireRecordsMax.
+  std::string dead_owner = {};  // As in ReplaceRecord. If that owner has returned, nothing changes.
 };
 
 // Lists records in the order of their ids, starting after `after`. Returns kDone with `records`, whose values
@@ -83,7 +87,8 @@ struct ScanRecords {
   size_t records_max = 100;
 };
 
-// Reports whether a server process is alive. kDone with owner_is_alive.
+// Reports whether a server process is alive. Returns kDone with owner_is_alive. A shared store treats a server
+// as dead after some time without contact, and as alive again once the server has reconnected.
 struct FindOwner {
   std::string owner;
 };
@@ -161,8 +166,8 @@ class RequestStore {
   // calls. The id is random, and does not change after Start. If the records are lost, the store is unusable,
   // and the next Start generates a new id.
   virtual std::string id() const = 0;
-  // The name of this server process for FindOwner, unique among all processes of all servers. The name can
-  // change if the store has lost contact with this server. Thread-safe.
+  // The name of this server process for FindOwner, unique among all processes of all servers. It does not
+  // change after Start.
   virtual std::string owner() const = 0;
   // The counter at which this process's clock starts. No earlier process has issued a greater counter.
   virtual uint64_t clock_start() const = 0;

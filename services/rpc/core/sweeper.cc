@@ -70,9 +70,9 @@ void Sweeper::PageFailed(uint64_t steady_ms) {
 
 StoreOperation Sweeper::MakeExpiration(const StoredRecord& stored, const Record& record) {
   if (const auto minted_ms = stored.id.minted_ms()) {
-    return ExpireRecords{ExpiryBoundFor(*minted_ms), {{stored.id, stored.revision}}};
+    return ExpireRecords{ExpiryBoundFor(*minted_ms), {{stored.id, stored.revision}}, record.owner};
   }
-  return ReplaceRecord{stored.id, stored.revision, MarkOf(record)};
+  return ReplaceRecord{stored.id, stored.revision, MarkOf(record), record.owner};
 }
 
 // Keeps marks, unreadable records, and records that are not old. For an old record:

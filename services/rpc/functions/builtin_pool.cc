@@ -70,7 +70,7 @@ void BuiltInPool::Start(std::shared_ptr<const BuiltInHandler> handler, RunReques
       return;
     }
   }
-  sink->Finished(id, KilledBeforeStartFailure());
+  sink->Finished(id, KilledBeforeStartFailure(), {});
 }
 
 void BuiltInPool::Kill(RunId run) {
@@ -111,7 +111,7 @@ void BuiltInPool::Work() {
       absl::MutexLock lock(&mu_);
       runs_.erase(id);
     }
-    run->context.sink_->Finished(id, std::move(result));
+    run->context.sink_->Finished(id, std::move(result), {});
   }
 }
 

@@ -120,9 +120,9 @@ limits() { grep -v 'core file' "/proc/$1/limits"; }
 
 TEST_F(FunctionHostTest, AResultIncludesTheOutputThatIsStillInAFilter) {
   WriteScript(directory_ + "/f", R"sh(#!/bin/bash
-sleep 1000 &
+sleep 1000 >&- 2>&- &
 echo first
-exec > >(sleep 0.1; cat)
+exec > >(sleep 1.5; cat)
 echo last
 )sh");
   WriteManifest("f.json", R"({"command": ["./f"], "result": "text"})");

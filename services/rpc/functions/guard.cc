@@ -1,5 +1,7 @@
 #include "services/rpc/functions/guard.h"
 
+#include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -10,11 +12,13 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <ctime>
 #include <optional>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/rpc/functions/launch_messages.h"
@@ -25,9 +29,12 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr char kGuardName[] = "function-guard";
-// The guard's own descriptors. The guard closes all others, so that it does not keep any pipe open.
+// The guard's own descriptors. The guard closes all others, so that it keeps no pipe of the program open for writing.
 constexpr int kReportFd = kHeldFd + 1;
 constexpr int kFailureFd = kHeldFd + 2;
+// Read ends of the program's standard output and standard error. The guard only polls them.
+constexpr std::array<int, 2> kOutputFds = {kHeldFd + 3, kHeldFd + 4};
+constexpr uint64_t kOutputPollMs = 20;
 // How long to wait for killed descendants. A process that cannot die yet, as in a system call to a dead disk,
 // must not delay the outcome; the launcher inherits it.
 constexpr uint64_t kLeftoversMs = 1000;
@@ -106,32 +113,64 @@ sigset_t AwaitedSignals() {
   return signals;
 }
 
-// Accompanies a program from its fork to its end.
+// Opens the pipes with these write ends for reading, as kOutputFds. Such a descriptor stays closed if that
+// fails, and IsOutputOpen then ignores it.
+void KeepReadEndsOf(const std::array<int, 2>& write_ends) {
+  std::array<int, 2> read_ends;
+  // A write end may have one of the final numbers, so both pipes are opened first, and above these numbers.
+  for (size_t i = 0; i < read_ends.size(); ++i) {
+    const int opened = open(absl::StrCat("/proc/self/fd/", write_ends[i]).c_str(), O_RDONLY | O_NONBLOCK);
+    read_ends[i] = fcntl(opened, F_DUPFD, kOutputFds.back() + 1);
+  }
+  for (size_t i = 0; i < read_ends.size(); ++i) {
+    if (dup2(read_ends[i], kOutputFds[i]) < 0) close(kOutputFds[i]);
+  }
+}
+
+// Whether any process can still write to the program's standard output or standard error.
+bool IsOutputOpen() {
+  return std::any_of(kOutputFds.begin(), kOutputFds.end(), [](int fd) {
+    pollfd pipe = {fd, 0, 0};
+    return poll(&pipe, 1, 0) == 0;  // A pipe without writers reports POLLHUP.
+  });
+}
+
+// Accompanies a program from its fork to its end. Its processes are killed:
+//
+// | after                              | when                                                            |
+// | kKillSignal, or an exceeded limit  | at once                                                         |
+// | kTerminateSignal, while it runs    | grace_ms after their SIGTERM                                    |
+// | its own exit                       | linger_ms after its output is closed, but at the latest when    |
+// |                                    | the wait for the output ends (see ProgramLimits)                |
+// | its own exit, and kTerminateSignal | at once, but not before linger_ms after the exit                |
 class Guard {
  public:
-  Guard(pid_t program, const ProgramLimits& limits)
-      : program_(program), grace_ms_(limits.grace_ms), linger_ms_(limits.linger_ms), limits_(limits) {}
+  Guard(pid_t program, const ProgramLimits& limits) : program_(program), limits_(limits), check_(limits) {}
 
-  // Returns once the program has ended. Its descendants may be left.
+  // Returns once the program has ended, and it is time to kill any descendants that are left.
   GuardReport AwaitEnd() {
     const sigset_t awaited = AwaitedSignals();
     int received = 0;
-    while (ReapChildren()) {
+    bool has_children = true;
+    while ((has_children = ReapChildren())) {
       const uint64_t now_ms = ClockMs(CLOCK_MONOTONIC);
-      // The children may outlast the program for the rest of the grace period, or else for linger_ms.
-      if (reaped_ && !kill_at_ms_) kill_at_ms_ = now_ms + linger_ms_;
-      if (received == kKillSignal || (kill_at_ms_ && now_ms >= *kill_at_ms_)) break;
-      if (received == kTerminateSignal && !kill_at_ms_) {
-        kill_at_ms_ = now_ms + grace_ms_;
+      if (received == kKillSignal) break;
+      if (reaped_ && !report_.terminated) {
+        PlanKillOfLeftovers(now_ms, received == kTerminateSignal);
+      } else if (received == kTerminateSignal && !kill_at_ms_) {
+        kill_at_ms_ = now_ms + limits_.grace_ms;
         Terminate();
       }
-      report_.exceeded = limits_.Poll();
+      if (kill_at_ms_ && now_ms >= *kill_at_ms_) break;
+      report_.exceeded = check_.Poll();
       if (report_.exceeded != ExceededLimit::kNone) break;
-      absl::Duration pause = limits_.TimeUntilDue();
+      absl::Duration pause = check_.TimeUntilDue();
       if (kill_at_ms_) pause = std::min(pause, absl::Milliseconds(*kill_at_ms_ - now_ms));
+      if (exited_at_ms_) pause = std::min(pause, absl::Milliseconds(kOutputPollMs));
       const timespec timeout = absl::ToTimespec(pause);
       received = sigtimedwait(&awaited, nullptr, &timeout);
     }
+    if (has_children && exited_at_ms_) report_.killed_processes = DescendantsOf(getpid()).size();
     if (!reaped_) Kill();
     return report_;
   }
@@ -147,6 +186,18 @@ class Guard {
       reaped_ = true;
       report_.wait_status = status;
     }
+  }
+
+  // The program has exited by itself, but other processes are left. A shell does not wait for a filter such
+  // as the one in `dump | tee >(upload)`, which may still have much work to do.
+  void PlanKillOfLeftovers(uint64_t now_ms, bool is_cancelled) {
+    if (!exited_at_ms_) {
+      exited_at_ms_ = now_ms;
+      const uint64_t left_ms = limits_.output_wait_end_ms - std::min(limits_.output_wait_end_ms, now_ms - started_ms_);
+      kill_at_ms_ = now_ms + std::max(std::min(limits_.output_wait_ms, left_ms), limits_.linger_ms);
+    }
+    if (is_cancelled) kill_at_ms_ = std::min(*kill_at_ms_, *exited_at_ms_ + limits_.linger_ms);
+    if (!IsOutputOpen()) kill_at_ms_ = std::min(*kill_at_ms_, now_ms + limits_.linger_ms);
   }
 
   // Sends one SIGTERM to each process. Lists them first, to spare the processes that they start to clean up.
@@ -171,10 +222,11 @@ class Guard {
   }
 
   const pid_t program_;
-  const uint64_t grace_ms_;
-  const uint64_t linger_ms_;
-  LimitCheck limits_;
+  const ProgramLimits limits_;
+  const uint64_t started_ms_ = ClockMs(CLOCK_MONOTONIC);
+  LimitCheck check_;
   bool reaped_ = false;                 // The program.
+  std::optional<uint64_t> exited_at_ms_;  // Set if the program has exited by itself, and left processes.
   std::optional<uint64_t> kill_at_ms_;  // Set once the program has got SIGTERM, or has ended.
   GuardReport report_;
 };
@@ -204,7 +256,8 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   // Needs no free descriptor, so it cannot fail.
   dup2(report_fd, kReportFd);
   dup2(failure_ends[0], kFailureFd);
-  syscall(SYS_close_range, kFailureFd + 1, ~0U, 0);
+  KeepReadEndsOf({fds[STDOUT_FILENO], fds[STDERR_FILENO]});
+  syscall(SYS_close_range, kOutputFds.back() + 1, ~0U, 0);
 
   GuardReport report = Guard(program, spec.limits).AwaitEnd();
   KillAllChildren(ChildrenOf, kLeftoversMs);

@@ -3,8 +3,9 @@
 //
 // The kernel only kills a process at the death of its parent if the process has requested that, so the kernel
 // does not end a program's descendants. The guard does: as a subreaper (PR_SET_CHILD_SUBREAPER), it becomes
-// the parent of every orphaned descendant. It kills them all when the program has ended, on request, and when
-// the launcher is gone, even if server and launcher were killed at the same moment.
+// the parent of every orphaned descendant. It kills them all some time after the program has exited (see
+// ProgramLimits), on request, and when the launcher is gone, even if server and launcher were killed at the
+// same moment.
 //
 // The guard also measures these processes, and kills them when they exceed a limit. The limits of setrlimit
 // cannot do that: they apply to each process alone, count address space instead of memory, and do not tell
@@ -36,6 +37,7 @@ struct GuardReport {
   int32_t wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
   bool terminated = false;  // As in LaunchReport.
+  uint32_t killed_processes = 0;
 };
 
 // Opens a non-blocking channel for one report, or sets errno. It is a pair of sockets, because a program

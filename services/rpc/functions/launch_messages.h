@@ -24,7 +24,11 @@ struct ProgramLimits {
   uint64_t cpu_s = 0;
   uint64_t memory_bytes = 0;     // As MemoryBytesOf counts them.
   uint64_t grace_ms = kGraceMs;  // 0: no time.
-  uint64_t linger_ms = 0;        // For the other processes to finish after the program has ended. 0: no time.
+  // After the program has exited, its other processes may run while one of them holds its standard output or
+  // standard error open, and for linger_ms after that, but not for longer than output_wait_ms in all.
+  uint64_t output_wait_ms = 0;
+  uint64_t output_wait_end_ms = UINT64_MAX;  // That wait also ends this long after the start of the program.
+  uint64_t linger_ms = 0;
 };
 
 // The limit for which a guard has killed its program.
@@ -65,6 +69,7 @@ struct LaunchReport {
   int32_t wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
   bool terminated = false;  // The guard has sent SIGTERM before the program ended.
+  uint32_t killed_processes = 0;  // As in ProgramReport.
 };
 
 // Returns the packet, or nothing if it is too large or a string contains a NUL.

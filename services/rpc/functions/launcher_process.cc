@@ -220,6 +220,7 @@ class LauncherProcess {
     report.wait_status = guard.wait_status;
     report.exceeded = guard.exceeded;
     report.terminated = guard.terminated;
+    report.killed_processes = guard.killed_processes;
     reports_.push_back(report);
   }
 

@@ -39,8 +39,10 @@ constexpr absl::string_view kPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/u
 constexpr size_t kWordsMax = 256;
 constexpr size_t kVariablesMax = 256;
 constexpr uint64_t kMemoryBytesMin = uint64_t{8} << 20;
-// A script's output may still be in a filter that the shell does not wait for, as after `exec > >(tee log)`.
+// See ProgramLimits.
+constexpr uint64_t kOutputWaitMs = 60'000;
 constexpr uint64_t kLingerMs = 1000;
+constexpr uint64_t kResponseMs = 1000;  // To store an outcome and send it.
 constexpr uint64_t kNumberMax = uint64_t{1} << 50;
 
 absl::Status Invalid(absl::string_view message) {
@@ -171,11 +173,11 @@ void ReadMode(Reader* reader, Manifest* manifest) {
 void ReadResult(Reader* reader, Manifest* manifest) {
   std::string result = "json";
   reader->String("result", &result);
-  if (result == "text") {
-    manifest->result = ResultFormat::kText;
+  if (result == "text" || result == "none") {
+    manifest->result = result == "text" ? ResultFormat::kText : ResultFormat::kNone;
     if (manifest->mode == Manifest::Mode::kWorker) reader->Refuse("result: must be \"json\" for a worker");
   } else if (result != "json") {
-    reader->Refuse("result: must be \"json\" or \"text\"");
+    reader->Refuse("result: must be \"json\", \"text\" or \"none\"");
   }
 }
 
@@ -209,7 +211,13 @@ void ReadLimits(Reader* reader, Manifest* manifest) {
   if (!reader->Number("memory_bytes_max", &limits.memory_bytes)) limits.memory_bytes = AllowedBytes() / 2;
   if (limits.memory_bytes < kMemoryBytesMin)
     reader->Refuse(absl::StrCat("memory_bytes_max: must be at least ", kMemoryBytesMin));
-  if (manifest->mode == Manifest::Mode::kProcess) limits.linger_ms = kLingerMs;
+  if (manifest->mode == Manifest::Mode::kProcess) {
+    limits.output_wait_ms = kOutputWaitMs;
+    // A caller whose timeout equals the time limit, as with the defaults, must still get the result.
+    const uint64_t time_limit_ms = manifest->spec.time_limit_ms;
+    limits.output_wait_end_ms = time_limit_ms - std::min(time_limit_ms, kResponseMs);
+    limits.linger_ms = kLingerMs;
+  }
   if (!reader->Duration("cpu_limit", absl::Seconds(1), &limits.cpu_s)) return;
   if (limits.cpu_s == 0) reader->Refuse("cpu_limit: must be at least 1s");
   if (manifest->mode == Manifest::Mode::kWorker) reader->Refuse("cpu_limit: is not available for workers");

@@ -87,7 +87,7 @@ TEST(ManifestTest, ReportsInvalidFields) {
   EXPECT_THAT(with(R"("params": {"const": 9007199254740993})"), HasSubstr("9007199254740993 is beyond"));
   EXPECT_EQ(with(R"("idempotent": 1)"), "idempotent: must be true or false");
   EXPECT_EQ(with(R"("mode": "daemon")"), "mode: must be \"process\" or \"worker\"");
-  EXPECT_EQ(with(R"("result": "xml")"), "result: must be \"json\" or \"text\"");
+  EXPECT_EQ(with(R"("result": "xml")"), "result: must be \"json\", \"text\" or \"none\"");
   EXPECT_EQ(with(R"("mode": "worker", "result": "text")"), "result: must be \"json\" for a worker");
   EXPECT_EQ(with(R"("when_abandoned": "wait")"), "when_abandoned: must be \"finish\" or \"kill\"");
   EXPECT_EQ(with(R"("memory_bytes_max": 1)"), "memory_bytes_max: must be at least 8388608");

@@ -30,19 +30,21 @@ namespace {
 constexpr size_t kLineBytesMax = 4096;
 constexpr size_t kSpaceBytesMax = 1024;  // Around a result.
 
+constexpr char kLogAdvice[] = "; if the output is only a log, add \"result\": \"none\" to the manifest";
+
 std::string WhyNotJson(const std::string& output) {
   constexpr char kAdvice[] =
-      "; if the program prints plain text or nothing, add \"result\": \"text\" to the manifest";
+      "; add \"result\": \"text\" to the manifest to return plain text, or \"none\" to return nothing";
   const absl::string_view text = absl::StripAsciiWhitespace(output);
-  if (text.empty()) return absl::StrCat("the program wrote no result to its standard output", kAdvice);
-  return absl::StrCat("the program's standard output is not JSON; it begins with \"",
+  if (text.empty()) return absl::StrCat("it wrote no result to its standard output", kAdvice);
+  return absl::StrCat("its standard output is not JSON; it begins with \"",
                       Utf8Prefix(text, kShownOutputBytesMax), "\"", kAdvice);
 }
 
 RunResult TextResultOf(const std::string& output, size_t result_bytes_max) {
   if (IsUtf8(output)) return MakeResult(Json(absl::StripSuffix(output, "\n")), result_bytes_max);
   return MakeFailure(reasons::kResultNotText,
-                     "the program's standard output is not valid UTF-8, which a text result requires");
+                     absl::StrCat("its standard output is not valid UTF-8", kLogAdvice));
 }
 
 RunResult JsonResultOf(const std::string& output, size_t result_bytes_max) {
@@ -93,8 +95,7 @@ class ProcessRunnable::Run final : public ProgramListener {
     if (too_large_) return;
     too_large_ = output_.size() + bytes.size() > request_.result_bytes_max + kSpaceBytesMax;
     if (too_large_) {
-      output_ = std::string();
-      host_->Kill(program_);
+      output_ = std::string();  // The program runs on: it may be in the middle of its work.
     } else {
       output_.append(bytes.data(), bytes.size());
     }
@@ -116,12 +117,11 @@ class ProcessRunnable::Run final : public ProgramListener {
     error_lines_.Finish([this](absl::string_view line) { TakeErrorLine(line); });
     progress_.Flush();
     RunResult result = ResultOf(end);
-    if (auto* error = std::get_if<FunctionError>(&result)) {
-      error->output = output_end_.Text();
-      error->error_output = error_output_.Text();
-    }
+    const bool is_output_the_result =
+        format_ != ResultFormat::kNone && std::holds_alternative<std::string>(result);
     runs_->erase(request_.run);
-    sink_->Finished(request_.run, std::move(result));
+    sink_->Finished(request_.run, std::move(result),
+                    {is_output_the_result ? "" : output_end_.Text(), error_output_.Text(), end.killed_processes});
   }
 
  private:
@@ -134,20 +134,27 @@ class ProcessRunnable::Run final : public ProgramListener {
     }
   }
 
+  RunResult ResultInOutput() const {
+    if (format_ == ResultFormat::kNone) return std::string("null");
+    if (too_large_) {
+      return MakeFailure(reasons::kResultTooLarge,
+                         absl::StrCat("it wrote more than ", request_.result_bytes_max,
+                                      " bytes (result_bytes_max) to its standard output", kLogAdvice));
+    }
+    return format_ == ResultFormat::kText ? TextResultOf(output_, request_.result_bytes_max)
+                                          : JsonResultOf(output_, request_.result_bytes_max);
+  }
+
   RunResult ResultOf(ProgramEnd end) const {
     if (!end.not_started.empty()) return FailureOf(end);
     // A program that exits after SIGTERM has cleaned up, but has not done its work.
     if (end.terminated) end.wait_status = SIGTERM;
     const bool exited = WIFEXITED(end.wait_status);
     if ((killed_ || host_->stopping()) && !exited) return KilledFailure();
-    if (too_large_) {
-      return MakeFailure(reasons::kResultTooLarge,
-                         absl::StrCat("the program wrote more than ", request_.result_bytes_max,
-                                      " bytes (result_bytes_max) to its standard output"));
-    }
     if (exited && WEXITSTATUS(end.wait_status) == 0) {
-      return format_ == ResultFormat::kText ? TextResultOf(output_, request_.result_bytes_max)
-                                            : JsonResultOf(output_, request_.result_bytes_max);
+      RunResult result = OfSuccessfulProgram(ResultInOutput());
+      if (auto* const error = std::get_if<FunctionError>(&result)) error->exit_code = 0;
+      return result;
     }
     FunctionError error = FailureOf(end);
     if (exited) {
@@ -186,7 +193,7 @@ void ProcessRunnable::Start(RunRequest request, RunSink* sink) {
   // Moved into the task, so that the run is destroyed on the host's thread.
   auto run = std::make_shared<Run>(host_.get(), runs_, std::move(request), sink, format_);
   const bool posted = host_->Post([program = program_, run = std::move(run)] { Run::Launch(run, *program); });
-  if (!posted) sink->Finished(id, KilledBeforeStartFailure());
+  if (!posted) sink->Finished(id, KilledBeforeStartFailure(), {});
 }
 
 void ProcessRunnable::Kill(RunId run) {

@@ -21,11 +21,10 @@ namespace lamppost::rpc {
 //   a signal               SIGNAL
 //   a limit is exceeded    the program is killed: MEMORY_LIMIT, CPU_LIMIT
 //   failure to start       kNotStarted
-//   too much output        the program is killed: RESULT_TOO_LARGE
 //
 // Lines "progress PERCENT [MESSAGE]" on its error output, and "PERCENT [MESSAGE]" on descriptor 3, report
-// progress. The run ends with the program; its remaining descendants are killed. A failure has the end of
-// both output streams.
+// progress. The program may write any amount of output. The run ends when all its processes are gone; those
+// that outlive the program for too long are killed and counted (see ProgramLimits and ProgramReport).
 class ProcessRunnable final : public Runnable {
  public:
   // `program` lacks the environment variables that differ for each run.

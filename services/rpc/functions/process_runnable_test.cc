@@ -30,7 +30,20 @@ using ::testing::AllOf;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-class ProcessRunnableTest : public ProgramTest {};
+class ProcessRunnableTest : public ProgramTest {
+ protected:
+  RunResult CallWith(ResultFormat format, const std::string& script) {
+    Function function;
+    function.runnable = std::make_shared<ProcessRunnable>(host_, Program(script), format);
+    return runs_.Call(function, {});
+  }
+  std::shared_ptr<Function> MakePatientFunction(const std::string& script, uint64_t linger_ms) {
+    ProgramSpec program = Program(script);
+    program.limits.output_wait_ms = 3'600'000;
+    program.limits.linger_ms = linger_ms;
+    return MakeFunction(program);
+  }
+};
 
 TEST_F(ProcessRunnableTest, PassesParamsOnStdinAndReadsTheResultFromStdout) {
   EXPECT_EQ(TextOf(Call("#!/bin/sh\ncat\n", {{"b", {1.0, "x"}}, {"a", nullptr}})),
@@ -90,7 +103,7 @@ TEST_F(ProcessRunnableTest, ReportsExitCodesAndSignals) {
   EXPECT_EQ(exit_code.reason, "EXIT_CODE");
   EXPECT_EQ(exit_code.message, "the program exited with code 3");
   EXPECT_EQ(exit_code.exit_code, 3);
-  EXPECT_EQ(exit_code.error_output, "oh\n");
+  EXPECT_EQ(runs_.LastReport().error_output, "oh\n");
   const FunctionError signal = ErrorOf(Call("#!/bin/sh\nkill -SEGV $$\n"));
   EXPECT_EQ(signal.reason, "SIGNAL");
   EXPECT_EQ(signal.signal, SIGSEGV);
@@ -114,12 +127,11 @@ TEST_F(ProcessRunnableTest, ReturnsErrorsReportedByTheProgram) {
 }
 
 TEST_F(ProcessRunnableTest, RejectsMissingOrInvalidJsonResults) {
-  const std::string advice =
-      "; if the program prints plain text or nothing, add \"result\": \"text\" to the manifest";
-  EXPECT_EQ(TextOf(Call("#!/bin/sh\n")),
-            "RESULT_NOT_JSON: the program wrote no result to its standard output" + advice);
+  const std::string start = "RESULT_NOT_JSON: the program itself succeeded, but ";
+  const std::string advice = R"(; add "result": "text" to the manifest to return plain text, or "none" to return nothing)";
+  EXPECT_EQ(TextOf(Call("#!/bin/sh\n")), start + "it wrote no result to its standard output" + advice);
   EXPECT_EQ(TextOf(Call("#!/bin/sh\necho Hello\n")),
-            "RESULT_NOT_JSON: the program's standard output is not JSON; it begins with \"Hello\"" + advice);
+            start + "its standard output is not JSON; it begins with \"Hello\"" + advice);
   EXPECT_THAT(TextOf(Call("#!/bin/sh\nprintf '\\377\\000'\n")), StartsWith("RESULT_NOT_JSON"));
   EXPECT_THAT(TextOf(Call("#!/usr/bin/env python3\nprint('[' * 40 + ']' * 40)\n")),
               StartsWith("RESULT_TOO_DEEP"));
@@ -133,35 +145,43 @@ TEST_F(ProcessRunnableTest, RejectsIntegersThatWouldBeRounded) {
   EXPECT_EQ(TextOf(Call("#!/bin/sh\necho 1e25\n")), "1e+25");
 }
 
-TEST_F(ProcessRunnableTest, EveryFailureHasTheEndOfBothStreams) {
-  for (const std::string end : {"exit 3", "kill -SEGV $$", "exit 0"}) {
-    const FunctionError error = ErrorOf(Call("#!/bin/sh\nseq 9999; echo why >&2\n" + end + "\n"));
-    EXPECT_THAT(error.output, ::testing::EndsWith("9998\n9999\n")) << end;
-    EXPECT_EQ(error.output.size(), kErrorOutputBytesMax) << end;
-    EXPECT_EQ(error.error_output, "why\n") << end;
+TEST_F(ProcessRunnableTest, EveryRunReportsTheEndOfBothStreams) {
+  for (const ResultFormat format : {ResultFormat::kJson, ResultFormat::kNone}) {
+    for (const std::string end : {"exit 3", "kill -SEGV $$", "exit 0"}) {
+      CallWith(format, "#!/bin/sh\nseq 999999; echo why >&2\n" + end + "\n");
+      const ProgramReport report = runs_.LastReport();
+      EXPECT_THAT(report.output, ::testing::EndsWith("999998\n999999\n")) << end;
+      EXPECT_EQ(report.output.size(), kErrorOutputBytesMax) << end;
+      EXPECT_EQ(report.error_output, "why\n") << end;
+    }
   }
-  EXPECT_THAT(ErrorOf(Call("#!/bin/sh\nyes again\n")).output, HasSubstr("again\n"));
+  EXPECT_EQ(TextOf(Call("#!/bin/sh\necho 1; echo careful >&2\n")), "1");
+  EXPECT_EQ(runs_.LastReport(), (ProgramReport{"", "careful\n", 0})) << "the result is not stored twice";
+}
+
+TEST_F(ProcessRunnableTest, AcceptsALogOfAnySizeAndEncoding) {
+  EXPECT_EQ(TextOf(CallWith(ResultFormat::kNone, "#!/bin/sh\nhead -c 9000000 /dev/urandom\n")), "null");
+  EXPECT_TRUE(IsUtf8(runs_.LastReport().output));
+  EXPECT_EQ(TextOf(CallWith(ResultFormat::kNone, "#!/bin/sh\necho '{\"error\":{\"reason\":\"A\"}}'; exit 1\n")), "A: ");
 }
 
 TEST_F(ProcessRunnableTest, SupportsPlainTextResults) {
-  const auto call = [this](const std::string& script) {
-    Function function;
-    function.runnable = std::make_shared<ProcessRunnable>(host_, Program(script), ResultFormat::kText);
-    return TextOf(runs_.Call(function, {}));
-  };
+  const auto call = [this](const std::string& script) { return TextOf(CallWith(ResultFormat::kText, script)); };
   EXPECT_EQ(call("#!/bin/sh\necho Hello; echo '  \"7\"'; echo\n"), R"("Hello\n  \"7\"\n")");
   EXPECT_EQ(call("#!/bin/sh\n"), R"("")");
   EXPECT_EQ(call("#!/bin/sh\nprintf 7\n"), R"("7")");
   EXPECT_THAT(call("#!/bin/sh\nprintf 'caf\\351'\n"), StartsWith("RESULT_NOT_TEXT"));
   EXPECT_THAT(call("#!/bin/sh\necho Hello; exit 1\n"), StartsWith("EXIT_CODE"));
-  EXPECT_THAT(call("#!/bin/sh\nyes\n"), StartsWith("RESULT_TOO_LARGE"));
+  EXPECT_THAT(call("#!/bin/sh\nseq 999999\n"), StartsWith("RESULT_TOO_LARGE"));
 }
 
 TEST_F(ProcessRunnableTest, RejectsResultsOverTheSizeLimit) {
-  const RunResult result = Call("#!/bin/sh\nyes 1234567\n");
-  EXPECT_EQ(TextOf(result),
-            "RESULT_TOO_LARGE: the program wrote more than 1048576 bytes (result_bytes_max) to its standard "
-            "output");
+  const FunctionError error = ErrorOf(Call("#!/bin/sh\nseq 999999; sleep 0.2; echo finished >&2\n"));
+  EXPECT_THAT(TextOf(error), StartsWith("RESULT_TOO_LARGE: the program itself succeeded, but it wrote more than "
+                                        "1048576 bytes (result_bytes_max) to its standard output"));
+  EXPECT_EQ(error.exit_code, 0);
+  EXPECT_EQ(runs_.LastReport().error_output, "finished\n");
+  EXPECT_EQ(ErrorOf(Call("#!/bin/sh\nseq 999999; exit 3\n")).exit_code, 3);
   // Short enough to be read, but longer than allowed.
   EXPECT_EQ(ReasonOf(Call("#!/usr/bin/env python3\nprint('\"' + 'x' * (1 << 20) + '\"')\n")),
             "RESULT_TOO_LARGE");
@@ -180,13 +200,13 @@ TEST_F(ProcessRunnableTest, LimitsTheNumberOfPrograms) {
 }
 
 TEST_F(ProcessRunnableTest, KeepsTheEndOfTheErrorOutputAsValidUtf8) {
-  const FunctionError error = ErrorOf(
-      Call("#!/usr/bin/env python3\nimport os\nfor i in range(100000): os.write(2, b'line %d\\n' % i)\n"
-           "os.write(2, b'odd \\377\\0 end')\nexit(1)\n"));
-  EXPECT_LE(error.error_output.size(), kErrorOutputBytesMax);
-  EXPECT_GT(error.error_output.size(), kErrorOutputBytesMax / 2);
-  EXPECT_TRUE(IsUtf8(error.error_output));
-  EXPECT_THAT(error.error_output, HasSubstr("line 99999\nodd \xef\xbf\xbd"));
+  Call("#!/usr/bin/env python3\nimport os\nfor i in range(100000): os.write(2, b'line %d\\n' % i)\n"
+       "os.write(2, b'odd \\377\\0 end')\nexit(1)\n");
+  const ProgramReport report = runs_.LastReport();
+  EXPECT_LE(report.error_output.size(), kErrorOutputBytesMax);
+  EXPECT_GT(report.error_output.size(), kErrorOutputBytesMax / 2);
+  EXPECT_TRUE(IsUtf8(report.error_output));
+  EXPECT_THAT(report.error_output, HasSubstr("line 99999\nodd \xef\xbf\xbd"));
 }
 
 TEST_F(ProcessRunnableTest, AcceptsProgressOnStderrAndDescriptor3) {
@@ -194,7 +214,8 @@ TEST_F(ProcessRunnableTest, AcceptsProgressOnStderrAndDescriptor3) {
       "#!/bin/sh\necho 'progress 10 reading' >&2\nsleep 0.2\necho '50% half' >&3\nsleep 0.2\n"
       "echo 'progress - no idea' >&2\necho 'progress report is due' >&2\necho plain >&2\nexit 1\n");
   const RunId run = runs_.Start(*function, {});
-  const FunctionError error = ErrorOf(runs_.Wait(run));
+  runs_.Wait(run);
+  const ProgramReport report = runs_.LastReport();
   const std::vector<Progress> progress = runs_.ProgressOf(run);
   ASSERT_EQ(progress.size(), 3u);
   EXPECT_EQ(progress[0].fraction, 0.1);
@@ -203,7 +224,7 @@ TEST_F(ProcessRunnableTest, AcceptsProgressOnStderrAndDescriptor3) {
   EXPECT_EQ(progress[1].message, "half");
   EXPECT_EQ(progress[2].fraction, std::nullopt);
   EXPECT_EQ(progress[2].message, "no idea");
-  EXPECT_EQ(error.error_output, "progress report is due\nplain\n");
+  EXPECT_EQ(report.error_output, "progress report is due\nplain\n");
 }
 
 TEST_F(ProcessRunnableTest, ThrottlesProgressButDeliversTheLastUpdate) {
@@ -319,12 +340,49 @@ wait
   function->runnable->Kill(run);
   const FunctionError error = ErrorOf(runs_.Wait(run));
   EXPECT_EQ(error.reason, kKilled) << "exit code 0 after SIGTERM is no success";
-  EXPECT_EQ(error.output, "1\n");
-  EXPECT_THAT(error.error_output, ::testing::EndsWith("child\n"));
+  const ProgramReport report = runs_.LastReport();
+  EXPECT_EQ(report.output, "1\n");
+  EXPECT_THAT(report.error_output, ::testing::EndsWith("child\n"));
 }
 
-TEST_F(ProcessRunnableTest, ReturnsTheResultEvenIfAChildKeepsTheOutputOpen) {
-  EXPECT_EQ(TextOf(Call("#!/bin/sh\nsleep 1000 &\necho 1\n")), "1");
+TEST_F(ProcessRunnableTest, WaitsForChildrenThatHoldEitherOutputOpen) {
+  for (const std::string redirection : {">/dev/null", "2>/dev/null"}) {
+    const std::string script = "#!/bin/sh\nrm -f late; (sleep 0.3; touch late) " + redirection + " &\necho 1\n";
+    EXPECT_EQ(TextOf(runs_.Call(*MakePatientFunction(script, 0), {})), "1");
+    EXPECT_EQ(access((directory_ + "/late").c_str(), F_OK), 0) << redirection;
+  }
+}
+
+TEST_F(ProcessRunnableTest, CountsNoChildThatFinishesInTime) {
+  runs_.Call(*MakePatientFunction("#!/bin/sh\nsleep 0.1 &\necho 1\n", 3'600'000), {});
+  EXPECT_EQ(runs_.LastReport().killed_processes, 0u);
+}
+
+TEST_F(ProcessRunnableTest, KillsAndCountsChildrenWithoutTheOutputAtOnce) {
+  const auto function = MakePatientFunction("#!/bin/sh\nfor i in 1 2; do sleep 1000 >&- 2>&- & done; echo 1\n", 0);
+  EXPECT_EQ(TextOf(runs_.Call(*function, {})), "1");
+  EXPECT_EQ(runs_.LastReport().killed_processes, 2u);
+  EXPECT_TRUE(Eventually([&] { return MarkedProcesses(launcher_.pid()).empty(); }));
+}
+
+TEST_F(ProcessRunnableTest, KeepsTheResultIfTheWaitForAChildEnds) {
+  ProgramSpec program = Program("#!/bin/sh\nsleep 1000 &\necho 1\n");
+  program.limits.output_wait_ms = 100;
+  EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})), "1");
+  EXPECT_EQ(runs_.LastReport().killed_processes, 1u);
+
+  program.limits.output_wait_ms = 3'600'000;
+  program.limits.output_wait_end_ms = 100;
+  EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})), "1");
+
+  // The engine kills a run at a shutdown. The child reports progress once the program is gone.
+  const auto function = MakePatientFunction(
+      "#!/bin/sh\n(while kill -0 $$; do sleep 0.01; done; echo 1 >&3; exec sleep 1000) &\necho 1\n", 0);
+  const RunId run = runs_.Start(*function, {});
+  runs_.WaitForProgress(run);
+  function->runnable->Kill(run);
+  EXPECT_EQ(TextOf(runs_.Wait(run)), "1");
+  EXPECT_EQ(runs_.LastReport().killed_processes, 1u);
   EXPECT_TRUE(Eventually([&] { return MarkedProcesses(launcher_.pid()).empty(); }));
 }
 

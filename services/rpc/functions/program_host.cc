@@ -341,6 +341,7 @@ class AsioProgramHost final : public ProgramHost {
       end.wait_status = report.wait_status;
       end.exceeded = report.exceeded;
       end.terminated = report.terminated;
+      end.killed_processes = report.killed_processes;
       end.limits = program->spec.limits;
       End(report.program, end);
     }

@@ -22,6 +22,7 @@ struct ProgramEnd {
   int wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
   bool terminated = false;  // It got SIGTERM from its guard, so even exit code 0 does not mean success.
+  uint32_t killed_processes = 0;  // As in ProgramReport.
   ProgramLimits limits;
 };
 
@@ -78,7 +79,8 @@ class ProgramHost {
   // Input that the program does not read is dropped. No effect if the program has ended or closed its input.
   virtual void Write(ProgramId program, absl::string_view input) = 0;
   virtual void CloseInput(ProgramId program) = 0;  // After the program has read everything.
-  // Sends SIGTERM to the program and its descendants, and SIGKILL after ProgramLimits::grace_ms.
+  // Sends SIGTERM to the program and its descendants, and SIGKILL after ProgramLimits::grace_ms. If the
+  // program has already exited, only ends the wait for its output (ProgramLimits::output_wait_ms).
   virtual void Kill(ProgramId program) = 0;
   // Takes a descriptor, and keeps it open until the launcher and all later programs have ended, even if this
   // process is killed. Call it at most once.

@@ -120,6 +120,12 @@ std::optional<FunctionError> InexactFailure(absl::string_view text) {
                                   " is beyond 2^53, and would be rounded; return it as a string"));
 }
 
+RunResult OfSuccessfulProgram(RunResult result) {
+  if (auto* const error = std::get_if<FunctionError>(&result))
+    error->message.insert(0, "the program itself succeeded, but ");
+  return result;
+}
+
 std::string OwnReason(absl::string_view reason) {
   const bool is_reserved = reason == kKilled || reason == kNotStarted;
   return std::string(IsReason(reason) && !is_reserved ? reason : reasons::kFunctionFailed);

@@ -23,6 +23,7 @@ inline constexpr size_t kShownOutputBytesMax = 60;
 enum class ResultFormat {
   kJson,
   kText,  // UTF-8 text, possibly empty. The result is a JSON string without the final newline.
+  kNone,  // A log of any length and encoding. The result is null.
 };
 
 // Splits a stream of bytes into lines, without their newlines.
@@ -70,6 +71,9 @@ FunctionError KilledFailure();
 FunctionError KilledBeforeStartFailure();
 // Returns RESULT_NOT_EXACT if the JSON text has an integer beyond 2^53.
 std::optional<FunctionError> InexactFailure(absl::string_view text);
+// Returns the result unchanged, or else says in its error that only the result is at fault. A caller must not
+// conclude that the work was not done.
+RunResult OfSuccessfulProgram(RunResult result);
 // Returns a function's own reason, or FUNCTION_FAILED if it is invalid or reserved for the server.
 std::string OwnReason(absl::string_view reason);
 

@@ -11,9 +11,11 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
@@ -24,8 +26,12 @@
 namespace lamppost::rpc {
 namespace {
 
-constexpr size_t kAroundResultBytesMax = 1024;
 constexpr char kNotWritten[] = "the worker exited before it received the call";
+
+// Whether the line is plain text from a print statement, and not even a broken answer.
+bool IsLogLine(absl::string_view line) {
+  return !absl::StartsWith(absl::StripLeadingAsciiWhitespace(line), "{") && !absl::StrContains(line, "\"request_id\"");
+}
 
 FunctionError WorkerFailed(absl::string_view message) {
   return MakeFailure(reasons::kWorkerFailed, message);
@@ -34,6 +40,7 @@ FunctionError WorkerFailed(absl::string_view message) {
 }  // namespace
 
 void Worker::Launch(const std::shared_ptr<Worker>& worker, const ProgramSpec& program) {
+  worker->command_ = program.command[0];
   worker->program_ = worker->host_->Launch(program, worker);
 }
 
@@ -41,6 +48,7 @@ void Worker::Take(WorkerCall call) {
   call_ = std::move(call);
   progress_.emplace(host_, call_->request.run, call_->sink);
   call_written_ = false;
+  has_logged_ = false;
   output_ = TextTail();
   error_output_ = TextTail();
   const Json line = {{"request_id", call_->request.id_text}, {"params", call_->request.params}};
@@ -67,55 +75,53 @@ void Worker::End(uint64_t grace_ms) {
 
 void Worker::TakeOutput(absl::string_view bytes) {
   output_.Add(bytes);
-  if (failure_ || killed_ || host_->stopping()) return;
+  if ((failure_ && !call_) || killed_ || host_->stopping()) return;
   lines_.Add(bytes, [this](absl::string_view line) { TakeLine(line); });
-  if (call_ && !failure_ &&
-      lines_.pending_bytes() > call_->request.result_bytes_max + kAroundResultBytesMax) {
-    FailAndKill(MakeFailure(reasons::kResultTooLarge,
-                            absl::StrCat("the worker wrote more than ", call_->request.result_bytes_max,
-                                         " bytes (result_bytes_max) in a line")));
-  }
-  if (!answered_now_) return;
-  answered_now_ = false;
-  if (failure_) return;
-  if (lines_.pending_bytes() > 0)
-    return FailAndKill(WorkerFailed("the worker wrote more output after its response"));
+  if (!std::exchange(answered_now_, false)) return;
+  if (failure_ || lines_.pending_bytes() > 0)
+    return Retire(WorkerFailed("the worker wrote more output after its response"));
   // Only now, so that output after the answer does not count as the answer to the next call.
   hooks_.idle(this);
 }
 
 void Worker::TakeLine(absl::string_view line) {
-  if (failure_ || absl::StripAsciiWhitespace(line).empty()) return;
-  if (!call_) return FailAndKill(WorkerFailed("the worker wrote a line while no call was in progress"));
+  if (absl::StripAsciiWhitespace(line).empty()) return;
+  if (IsLogLine(line)) {
+    has_logged_ = true;
+    return;
+  }
+  if (!call_) {
+    if (!failure_) Retire(WorkerFailed("the worker wrote a line while no call was in progress"));
+    return;
+  }
+  const size_t result_bytes_max = call_->request.result_bytes_max;
   const absl::StatusOr<Json> json = ParseJson(line, line.size());
-  if (!json.ok() && ErrorReason(json.status()) == reasons::kJsonTooDeep) {
+  if (!json.ok() && line.size() > result_bytes_max) {
+    Retire(MakeFailure(reasons::kResultTooLarge, absl::StrCat("the worker wrote more than ", result_bytes_max,
+                                                              " bytes (result_bytes_max) in a line")));
+  } else if (!json.ok() && ErrorReason(json.status()) == reasons::kJsonTooDeep) {
     // The answer cannot be assigned to a call.
-    FailAndKill(MakeFailure(reasons::kResultTooDeep,
-                            absl::StrCat("the result is nested more than ", kJsonDepthMax, " levels deep")));
+    Retire(MakeFailure(reasons::kResultTooDeep,
+                       absl::StrCat("the result is nested more than ", kJsonDepthMax, " levels deep")));
   } else if (!json.ok() || !json->is_object()) {
-    FailAndKill(
-        WorkerFailed(absl::StrCat("the worker wrote a line that is not a JSON object; it begins with: ",
-                                  Utf8Prefix(line, kShownOutputBytesMax))));
+    Retire(WorkerFailed(absl::StrCat("the worker wrote a line that is not a JSON object; it begins with: ",
+                                     Utf8Prefix(line, kShownOutputBytesMax))));
   } else if (const auto id = json->find("request_id"); id == json->end()) {
-    FailAndKill(WorkerFailed("the worker wrote a response without a request id"));
+    Retire(WorkerFailed("the worker wrote a response without a request id"));
   } else if (*id != Json(call_->request.id_text)) {
     // A late answer, which must not reach another caller.
     wrote_late_answer_ = true;
-    FailAndKill(WorkerFailed("the worker wrote a response with the request id of another call"));
-  } else if (std::optional<FunctionError> inexact = InexactFailure(line)) {
-    // After a report of progress, the worker is still busy with the call.
-    const bool is_answer = json->contains("result") || json->contains("error");
-    if (!is_answer) return FailAndKill(*std::move(inexact));
-    Answer(*std::move(inexact));
+    Retire(WorkerFailed("the worker wrote a response with the request id of another call"));
   } else if (const auto result = json->find("result"); result != json->end()) {
-    Answer(MakeResult(*result, call_->request.result_bytes_max));
+    const std::optional<FunctionError> inexact = InexactFailure(line);
+    Answer(OfSuccessfulProgram(inexact ? *inexact : MakeResult(*result, result_bytes_max)));
   } else if (const auto error = json->find("error"); error != json->end()) {
     std::optional<FunctionError> failure = ParseOwnFailure(*error);
     Answer(failure ? *std::move(failure) : MakeFailure(reasons::kFunctionFailed, CanonicalText(*error)));
   } else if (const auto progress = json->find("progress"); progress != json->end()) {
     TakeProgressOf(*progress);
   } else {
-    FailAndKill(WorkerFailed("the worker wrote a line without \"result\", \"error\" or \"progress\""));
+    Retire(WorkerFailed("the worker wrote a line without \"result\", \"error\" or \"progress\""));
   }
 }
 
@@ -137,21 +143,26 @@ void Worker::Answer(RunResult result) {
   Finish(std::move(result));
 }
 
-void Worker::Finish(RunResult result) {
-  if (auto* error = std::get_if<FunctionError>(&result)) {
-    if (!wrote_late_answer_) error->output = output_.Text();
-    error->error_output = error_output_.Text();
-  }
+void Worker::Finish(RunResult result, uint32_t killed_processes) {
+  // After an ordinary success, the standard output has only the result and the progress.
+  const bool shows_output = (has_logged_ || failure_ || std::holds_alternative<FunctionError>(result)) && !wrote_late_answer_;
   progress_->Flush();
   progress_.reset();
   const WorkerCall call = *std::exchange(call_, std::nullopt);
-  call.sink->Finished(call.request.run, std::move(result));
+  call.sink->Finished(call.request.run, std::move(result),
+                      {shows_output ? output_.Text() : "", error_output_.Text(), killed_processes});
 }
 
-void Worker::FailAndKill(FunctionError error) {
-  failure_ = std::move(error);
+// The worker may be in the middle of its work, so it is not killed. It finds its input closed when it asks for
+// the next call, and exits. The current call gets `error`, unless the worker still sends a valid answer.
+void Worker::Retire(FunctionError error) {
+  if (!failure_) {
+    Log(LogLevel::kWarn, "replacing a worker after invalid output", {{"command", command_}, {"reason", error.reason}});
+    failure_ = std::move(error);
+  }
   ending_ = true;
-  host_->Kill(program_);
+  host_->CloseInput(program_);
+  if (!call_) host_->RunAfter(kGraceMs, [host = host_, program = program_] { host->Kill(program); });
 }
 
 // No answer can arrive any more. If the program is ending anyway, its exit status explains more.
@@ -170,7 +181,12 @@ void Worker::InputClosed() {
 }
 
 void Worker::Ended(const ProgramEnd& end) {
-  if (call_) Finish(FailureAt(end));
+  if (call_) {
+    Finish(FailureAt(end), end.killed_processes);
+  } else if (end.killed_processes > 0) {
+    Log(LogLevel::kWarn, "killed the processes that a worker has left behind",
+        {{"command", command_}, {"killed_processes", end.killed_processes}});
+  }
   hooks_.ended(this);
 }
 

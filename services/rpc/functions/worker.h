@@ -9,6 +9,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <string>
 #include <utility>
 
 #include "absl/strings/string_view.h"
@@ -69,17 +70,20 @@ class Worker final : public ProgramListener {
   void TakeLine(absl::string_view line);
   void TakeProgressOf(const Json& progress);
   void Answer(RunResult result);
-  void Finish(RunResult result);
-  void FailAndKill(FunctionError error);
+  void Finish(RunResult result, uint32_t killed_processes = 0);
+  // The worker has violated the protocol, and gets no further call.
+  void Retire(FunctionError error);
   FunctionError FailureAt(const ProgramEnd& end) const;
 
   ProgramHost* const host_;
   const Hooks hooks_;
   ProgramId program_ = 0;
+  std::string command_;  // For the log.
   std::optional<WorkerCall> call_;
   std::optional<ProgressRelay> progress_;
-  std::optional<FunctionError> failure_;  // Once set, further output is ignored.
+  std::optional<FunctionError> failure_;  // The first violation of the protocol.
   bool call_written_ = false;             // At least one byte of the present call.
+  bool has_logged_ = false;  // The current call has printed plain text to standard output.
   bool output_closed_ = false;
   bool wrote_late_answer_ = false;
   bool killed_ = false;

@@ -33,7 +33,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
     if (waiting != waiting_.end()) {
       RunSink* const sink = waiting->sink;
       waiting_.erase(waiting);
-      sink->Finished(run, KilledBeforeStartFailure());
+      sink->Finished(run, KilledBeforeStartFailure(), {});
       return;
     }
     for (const auto& [raw, worker] : workers_) {
@@ -58,7 +58,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
     while (!waiting_.empty()) {
       if (host_->stopping()) {
         const WorkerCall call = TakeFirst();
-        call.sink->Finished(call.request.run, KilledBeforeStartFailure());
+        call.sink->Finished(call.request.run, KilledBeforeStartFailure(), {});
         continue;
       }
       Worker* const worker = IdleWorker();
@@ -163,7 +163,7 @@ void WorkerRunnable::Start(RunRequest request, RunSink* sink) {
   const RunId run = request.run;
   const bool posted =
       host_->Post([pool = pool_, call = WorkerCall{std::move(request), sink}] { pool->Start(call); });
-  if (!posted) sink->Finished(run, KilledBeforeStartFailure());
+  if (!posted) sink->Finished(run, KilledBeforeStartFailure(), {});
 }
 
 void WorkerRunnable::Kill(RunId run) {

@@ -7,6 +7,8 @@
 //
 // Every line has the request_id of its call, so that a late answer is never returned for another call.
 //
+// A line of plain text is treated as a log, and is kept in the run's ProgramReport.
+//
 // Workers are started on demand and reused. After a long idle time, they are ended by closing their input
 // and, if necessary, with signals.
 #ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_WORKER_RUNNABLE_H_
@@ -34,9 +36,10 @@ struct WorkerOptions {
   uint64_t back_off_max_ms = 5'000;
 };
 
-// A call fails with WORKER_FAILED if its worker ends or writes invalid output, with MEMORY_LIMIT if the
+// A call fails with WORKER_FAILED if its worker ends without a valid answer, with MEMORY_LIMIT if the
 // worker exceeds that limit, and with kNotStarted if no worker starts or no byte of the call reaches one.
-// Killing a run kills its worker.
+// Invalid output never kills a worker during a call: the worker may finish, and is replaced afterwards. Killing
+// a run kills its worker.
 class WorkerRunnable final : public Runnable {
  public:
   WorkerRunnable(std::shared_ptr<ProgramHost> host, ProgramSpec program, WorkerOptions options);

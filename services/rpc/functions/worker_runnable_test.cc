@@ -44,7 +44,8 @@ for line in sys.stdin:
     elif do == 'exit': sys.stderr.write('going\n'); sys.exit(3)
     elif do == 'crash': os.kill(os.getpid(), signal.SIGSEGV)
     elif do == 'grow': x = b'x' * (80 << 20); time.sleep(1000)
-    elif do == 'rubbish': print('Hello', flush=True)
+    elif do == 'rubbish': print('{Hello', flush=True)
+    elif do == 'chatter': print(call['params']['start'] + 'x' * call['params']['bytes'], flush=True); time.sleep(0.2); say(result='done')
     elif do == 'twice': sys.stdout.write('{"result": 1, "request_id": "%s"}\n' % call['request_id'] * 2); sys.stdout.flush()
     elif do == 'other': print('{"result": 1, "request_id": "00000000-0000-0000-0000-00000000ffff"}', flush=True)
     elif do == 'nothing': say()
@@ -113,9 +114,31 @@ TEST_F(WorkerRunnableTest, ForwardsProgressAndErrorsFromTheWorker) {
 
 TEST_F(WorkerRunnableTest, FailureHasTheOutputOfItsOwnCall) {
   const auto function = MakeWorker();
-  for (int i = 0; i < 20; ++i) EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("fail"))).error_output, "empty");
-  EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("rubbish"))).output.substr(0, 5), "Hello");
-  EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("other"))).output, "");
+  const auto report_of = [&](const std::string& what) {
+    runs_.Call(*function, Do(what));
+    return runs_.LastReport();
+  };
+  for (int i = 0; i < 20; ++i) EXPECT_EQ(report_of("fail").error_output, "empty");
+  EXPECT_EQ(report_of("pid"), ProgramReport());
+  EXPECT_EQ(report_of("rubbish").output.substr(0, 6), "{Hello");
+  EXPECT_EQ(report_of("other").output, "");
+}
+
+TEST_F(WorkerRunnableTest, KeepsAWorkerThatLogsToItsStandardOutput) {
+  const auto function = MakeWorker();
+  for (const int bytes : {5, 9 << 20}) {
+    EXPECT_EQ(TextOf(runs_.Call(*function, {{"do", "chatter"}, {"start", ""}, {"bytes", bytes}})), "\"done\"");
+    EXPECT_THAT(runs_.LastReport().output, HasSubstr("xxxxx"));
+  }
+  EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "3");
+}
+
+TEST_F(WorkerRunnableTest, LetsAWorkerFinishItsCallAfterABrokenAnswer) {
+  const auto function = MakeWorker();
+  for (const int bytes : {5, 9 << 20}) {
+    EXPECT_EQ(TextOf(runs_.Call(*function, {{"do", "chatter"}, {"start", "{"}, {"bytes", bytes}})), "\"done\"");
+    EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
+  }
 }
 
 TEST_F(WorkerRunnableTest, RejectsAnIntegerThatWouldBeRoundedAndKeepsTheWorker) {
@@ -130,7 +153,7 @@ TEST_F(WorkerRunnableTest, FailsTheCallAndReplacesAWorkerThatDies) {
   EXPECT_EQ(exited.reason, "WORKER_FAILED");
   EXPECT_EQ(exited.message, "the worker exited during the call: the program exited with code 3");
   EXPECT_EQ(exited.exit_code, 3);
-  EXPECT_EQ(exited.error_output, "going\n");
+  EXPECT_EQ(runs_.LastReport().error_output, "going\n");
   EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("crash"))).signal, SIGSEGV);
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
 }
@@ -147,7 +170,7 @@ TEST_F(WorkerRunnableTest, NamesTheMemoryLimitAndReplacesTheWorker) {
 TEST_F(WorkerRunnableTest, ReplacesAWorkerThatSendsInvalidAnswers) {
   const auto function = MakeWorker();
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("rubbish"))),
-            "WORKER_FAILED: the worker wrote a line that is not a JSON object; it begins with: Hello");
+            "WORKER_FAILED: the worker wrote a line that is not a JSON object; it begins with: {Hello");
   EXPECT_THAT(TextOf(runs_.Call(*function, Do("nothing"))), HasSubstr("without \"result\""));
   EXPECT_THAT(TextOf(runs_.Call(*function, Do("other"))), HasSubstr("with the request id of another call"));
   EXPECT_EQ(ReasonOf(runs_.Call(*function, Do("large"))), "RESULT_TOO_LARGE");
@@ -179,13 +202,13 @@ TEST_F(WorkerRunnableTest, DoesNotPassADuplicateAnswerToTheNextCall) {
   EXPECT_EQ(ErrorOf(runs_.Wait(second)).reason, "");
 }
 
-TEST_F(WorkerRunnableTest, RejectsALateAnswerToAnEarlierCall) {
+TEST_F(WorkerRunnableTest, IgnoresALateAnswerToAnEarlierCall) {
   WorkerOptions options;
   options.workers_max = 1;
   const auto function = MakeWorker(options);
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("late"))), "\"early\"");
-  EXPECT_EQ(TextOf(runs_.Call(*function, Do("pid"))),
-            "WORKER_FAILED: the worker wrote a response with the request id of another call");
+  EXPECT_EQ(TextOf(runs_.Call(*function, Do("pid"))), "\"mine\"");
+  EXPECT_EQ(runs_.LastReport().output, "");
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
 }
 
@@ -214,7 +237,7 @@ TEST_F(WorkerRunnableTest, KilledWorkerCleansUpBeforeItsCallEnds) {
   function.runnable->Kill(run);
   const FunctionError error = ErrorOf(runs_.Wait(run));
   EXPECT_EQ(error.reason, kKilled);
-  EXPECT_EQ(error.error_output, "clean");
+  EXPECT_EQ(runs_.LastReport().error_output, "clean");
 }
 
 TEST_F(WorkerRunnableTest, BacksOffBetweenRestartsOfAFailingWorker) {

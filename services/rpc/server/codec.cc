@@ -95,8 +95,6 @@ void WriteError(const FunctionError& error, v1::FunctionError* message) {
   message->set_message(AsStored(error.message));
   if (error.exit_code) message->set_exit_code(*error.exit_code);
   if (error.signal) message->set_signal(*error.signal);
-  message->set_error_output(AsStored(error.error_output));
-  message->set_output(AsStored(error.output));
 }
 
 absl::Status WriteResult(const std::string& text, v1::Outcome* message) {
@@ -108,7 +106,7 @@ absl::Status WriteResult(const std::string& text, v1::Outcome* message) {
   if (message->result().ByteSizeLong() <= kResultMessageBytesMax) return absl::OkStatus();
   message->mutable_error()->set_reason(reasons::kResultTooLarge);
   message->mutable_error()->set_message(
-      absl::StrCat("the result does not fit into a message of ", kResultMessageBytesMax, " bytes"));
+      absl::StrCat("the function succeeded, but its result does not fit into a message of ", kResultMessageBytesMax, " bytes"));
   return absl::OkStatus();
 }
 
@@ -165,11 +163,16 @@ absl::Status ToProto(const Outcome& outcome, v1::Outcome* message) {
   lamppost::ToProto(outcome.started, message->mutable_started());
   lamppost::ToProto(outcome.finished, message->mutable_finished());
   *message->mutable_run_duration() = DurationOfMs(outcome.elapsed_ms);
+  message->set_output(AsStored(outcome.program.output));
+  message->set_error_output(AsStored(outcome.program.error_output));
+  message->set_killed_processes(outcome.program.killed_processes);
   switch (outcome.kind) {
     case Outcome::Kind::kResult:
       return WriteResult(outcome.result, message);
     case Outcome::Kind::kError:
       WriteError(outcome.error, message->mutable_error());
+      message->mutable_error()->set_output(message->output());
+      message->mutable_error()->set_error_output(message->error_output());
       break;
     case Outcome::Kind::kUnknown:
       message->mutable_unknown()->set_reason(UnknownReasonOf(outcome.error.reason));

@@ -126,7 +126,8 @@ TEST(CodecTest, EncodesAnOutcomeDeterministically) {
 TEST(CodecTest, KeepsAllFieldsOfAFunctionError) {
   Outcome outcome;
   outcome.kind = Outcome::Kind::kError;
-  outcome.error = {"EXIT_CODE", "it said \xff", 3, std::nullopt, "last words", "first words"};
+  outcome.error = {"EXIT_CODE", "it said \xff", 3, std::nullopt};
+  outcome.program = {"first words", "last words", 0};
   v1::Outcome message;
   ASSERT_TRUE(ToProto(outcome, &message).ok());
   EXPECT_EQ(message.error().reason(), "EXIT_CODE");

@@ -53,7 +53,16 @@ void LogRuns(const std::vector<RunReport>& reports) {
                                     {"elapsed_ms", report.elapsed_ms},
                                     {"stored", report.is_stored}};
     if (!report.cause.empty()) fields.push_back({"cause", report.cause});
-    Log(report.is_stored ? LogLevel::kInfo : LogLevel::kWarn, "run ended", fields);
+    if (report.killed_processes > 0) fields.push_back({"killed_processes", report.killed_processes});
+    const bool is_ordinary = report.is_stored && report.killed_processes == 0;
+    Log(is_ordinary ? LogLevel::kInfo : LogLevel::kWarn, "run ended", fields);
+  }
+}
+
+void LogDroppedCalls(const std::vector<DroppedCall>& calls) {
+  for (const DroppedCall& call : calls) {
+    Log(LogLevel::kWarn, "queued call dropped",
+        {{"function", call.method}, {"request_id", call.id_text}, {"cause", call.cause.message()}});
   }
 }
 
@@ -190,9 +199,9 @@ void Driver::Progressed(RunId run, Progress progress) {
   if (!ended_) inputs_.progress[run] = std::move(progress);
 }
 
-void Driver::Finished(RunId run, RunResult result) {
+void Driver::Finished(RunId run, RunResult result, ProgramReport program) {
   absl::MutexLock lock(&mutex_);
-  if (!ended_) inputs_.queue.push_back(EndedRun{run, std::move(result)});
+  if (!ended_) inputs_.queue.push_back(EndedRun{run, std::move(result), std::move(program)});
 }
 
 void Driver::Drain(uint64_t run_ms) {
@@ -256,7 +265,6 @@ void Driver::RunRound(Inputs inputs) {
   const Times now = Now();
   if (options_.on_alive) options_.on_alive(store_state_, now.steady_ms);
   if (!failed_) {
-    engine_->SetOwner(store_->owner());
     for (auto& [run, progress] : inputs.progress) engine_->Progressed(run, std::move(progress), now);
   }
   for (Input& input : inputs.queue) {
@@ -301,7 +309,7 @@ void Driver::Apply(Disconnect disconnect, const Times& now) {
 }
 
 void Driver::Apply(EndedRun ended, const Times& now) {
-  engine_->Finished(ended.run, std::move(ended.result), now);
+  engine_->Finished(ended.run, std::move(ended.result), std::move(ended.program), now);
 }
 
 void Driver::Apply(StoreAnswer answer, const Times& now) {
@@ -351,6 +359,7 @@ void Driver::Dispatch(EngineOutput output, const Times& now) {
     if (it != waiters_.end()) it->second->Progressed(update.progress);
   }
   LogRuns(output.run_reports);
+  LogDroppedCalls(output.dropped_calls);
   for (const EngineOutput::Reply& reply : output.replies) Reply(reply);
   for (const EngineOutput::LookReply& reply : output.look_replies) {
     const auto it = lookers_.find(reply.caller);

@@ -114,7 +114,7 @@ class Driver : public RunSink {
 
   // RunSink.
   void Progressed(RunId run, Progress progress) override;
-  void Finished(RunId run, RunResult result) override;
+  void Finished(RunId run, RunResult result, ProgramReport program) override;
 
   // Rejects new calls, and kills runs that take longer than run_ms.
   void Drain(uint64_t run_ms);
@@ -141,6 +141,7 @@ class Driver : public RunSink {
   struct EndedRun {
     RunId run;
     RunResult result;
+    ProgramReport program;
   };
   struct Reservation {
     uint64_t counter;

@@ -198,6 +198,13 @@ void AnswerFromEngine(Driver* driver, std::unique_ptr<Call> call, Fill fill) {
   if (!refusal.ok()) Call::Fail(std::unique_ptr<Call>(owned), refusal);
 }
 
+// Does not name the function, which the caller has no right to know.
+absl::Status OutcomeOfAnotherFunction() {
+  return MakeError(absl::StatusCode::kPermissionDenied, reasons::kRoleMissing,
+                   "this request id belongs to a function that you may not call; reading its outcome requires "
+                   "the role read, or call:METHOD for that function");
+}
+
 grpc::Status ConnectionLost() {
   return grpc::Status(grpc::StatusCode::UNAVAILABLE, "connection lost");
 }
@@ -238,13 +245,18 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* FunctionServiceImpl::CallStream(Cont
 
 grpc::ServerUnaryReactor* FunctionServiceImpl::GetCall(Context* context, const Bytes* in, Bytes* out) {
   using Call = RawCall<v1::GetCallRequest, v1::GetCallResponse>;
-  const auto look = [this](std::unique_ptr<Call> call) {
+  const auto look = [this, context](std::unique_ptr<Call> call) {
     const absl::StatusOr<RequestId> id = ParseRequestId(call->request().request_id());
     if (!id.ok()) return Call::Fail(std::move(call), id.status());
+    // The required role depends on the function of the call, which only the engine can tell.
+    security::Gate* const gate = parts_.call_context->gate();
+    const absl::StatusOr<security::Roles> roles = gate ? gate->RolesOf(*context) : security::Roles::All();
+    if (!roles.ok()) return Call::Fail(std::move(call), roles.status());
     // std::function must be copyable, so the call travels as a raw pointer. The function runs exactly once.
-    parts_.driver->Look(*id, [owned = call.release()](const absl::StatusOr<CallInfo>& info) {
+    parts_.driver->Look(*id, [owned = call.release(), roles = *roles](const absl::StatusOr<CallInfo>& info) {
       std::unique_ptr<Call> call(owned);
       absl::Status status = info.status();
+      if (status.ok() && !roles.MayReadOutcomesOf(info->method)) status = OutcomeOfAnotherFunction();
       if (status.ok()) status = ToProto(*info, call->response());
       if (!status.ok()) return Call::Fail(std::move(call), status);
       call->response()->set_request_id(call->request().request_id());

@@ -82,8 +82,8 @@ std::string OutcomeMember(const Json& outcome) {
     return absl::StrCat(R"("result":)", CanonicalText(Normalised(outcome["result"])));
   const Json& error = outcome.contains("error") ? outcome["error"] : outcome["unknown"];
   Json shortened = {{"reason", error.value("reason", "")}, {"message", error.value("message", "")}};
-  if (error.contains("output")) shortened["output"] = error["output"];
-  if (error.contains("errorOutput")) shortened["error_output"] = error["errorOutput"];
+  if (outcome.contains("output")) shortened["output"] = outcome["output"];
+  if (outcome.contains("errorOutput")) shortened["error_output"] = outcome["errorOutput"];
   return absl::StrCat(R"("error":)", CanonicalText(shortened));
 }
 
@@ -112,6 +112,8 @@ class ShortFunctionCall : public ShortCall {
     }
     const Json full = Json::parse(*response);
     std::string members = OutcomeMember(full["outcome"]);
+    if (const int killed = full["outcome"].value("killedProcesses", 0); killed > 0)
+      absl::StrAppend(&members, R"(,"killed_processes":)", killed);
     if (full.contains("replayed")) members += R"(,"replayed":true)";
     return Answer(members, full["clock"].value("counter", "0"));
   }

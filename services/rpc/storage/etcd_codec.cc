@@ -131,6 +131,7 @@ class Encoder {
   TxnRequest operator()(const ReplaceRecord& replace) const {
     TxnRequest request;
     HasRevision(RecordKey(replace.id), replace.revision, request.add_compare());
+    IsStillDead(replace.dead_owner, &request);
     WriteRecord(replace.id, replace.value, request.mutable_success());
     ReadRecord(replace.id, request.mutable_failure());
     return request;
@@ -139,6 +140,7 @@ class Encoder {
   // etcd accepts 128 operations in a transaction, including those of the longest nested one.
   TxnRequest operator()(const ExpireRecords& expiration) const {
     TxnRequest request;
+    IsStillDead(expiration.dead_owner, &request);
     if (expiration.expiry_bound_ms != 0) {
       // Deletes lower bounds of the same day, which are redundant. A higher bound may remain.
       const std::string key = ExpiryBoundKey(expiration.expiry_bound_ms);
@@ -212,6 +214,9 @@ class Encoder {
     const std::optional<uint64_t> minted_ms = id.minted_ms();
     if (!minted_ms) return;
     IsEmpty(ExpiryBoundKey(*minted_ms), ExpiryBoundKey(NextDayMs(*minted_ms)), request->add_compare());
+  }
+  void IsStillDead(const std::string& owner, TxnRequest* request) const {
+    if (!owner.empty()) IsMissing(owners_prefix_ + owner, request->add_compare());
   }
   std::string RecordKey(const RequestId& id) const { return records_prefix_ + ToString(id); }
   std::string OutcomeKey(const RequestId& id) const { return outcomes_prefix_ + ToString(id); }
@@ -410,7 +415,6 @@ TxnRequest EtcdCodec::EncodeReleaseClock(uint64_t limit, const std::string& stor
 
 TxnRequest EtcdCodec::EncodeAddOwner(const std::string& owner, int64_t lease) const {
   TxnRequest request;
-  IsMissing(OwnerKey(owner), request.add_compare());
   Write(OwnerKey(owner), "", request.add_success());
   request.mutable_success(0)->mutable_request_put()->set_lease(lease);
   return request;

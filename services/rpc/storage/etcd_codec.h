@@ -45,7 +45,7 @@ class EtcdCodec {
   etcdserverpb::TxnRequest EncodeReleaseClock(uint64_t limit, const std::string& store_id,
                                               int64_t reservations) const;
 
-  // Writes a new owner name that is attached to the lease.
+  // Writes the owner's key, and attaches it to the lease. etcd rejects that if the lease has expired.
   etcdserverpb::TxnRequest EncodeAddOwner(const std::string& owner, int64_t lease) const;
 
   std::string OwnerKey(absl::string_view owner) const;

@@ -12,9 +12,6 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
-#include "services/common/error.h"
-#include "services/common/host.h"
-#include "services/common/reasons.h"
 #include "services/rpc/storage/etcd_channels.h"
 
 namespace lamppost::rpc {
@@ -26,7 +23,7 @@ constexpr absl::Duration kRetryInterval = absl::Milliseconds(200);
 }  // namespace
 
 absl::Status EtcdLease::Start() {
-  if (absl::Status status = TakeName(); !status.ok()) return status;
+  if (absl::Status status = Refresh(); !status.ok()) return status;
   thread_ = std::thread([this] { Run(); });
   return absl::OkStatus();
 }
@@ -51,13 +48,25 @@ void EtcdLease::Stop(End end) {
       .IgnoreError();
 }
 
-std::string EtcdLease::owner() const {
-  absl::MutexLock lock(&mutex_);
-  return owner_;
+// A write of the key that has timed out may still arrive later. So a failed write is repeated with the same
+// lease. With a new lease for each try, the late write would attach the key to a lease that nobody renews.
+absl::Status EtcdLease::Refresh() {
+  if (lease_ != 0) {
+    const absl::StatusOr<LeaseState> state = KeepAlive();
+    if (!state.ok()) return state.status();
+    if (*state == LeaseState::kExpired) lease_ = 0;
+  }
+  if (lease_ == 0) {
+    has_key_ = false;
+    if (absl::Status status = Grant(); !status.ok()) return status;
+  }
+  if (has_key_) return absl::OkStatus();
+  const absl::Status status = channels_->Txn(kCallTimeout, codec_->EncodeAddOwner(owner_, lease_)).status();
+  has_key_ = status.ok();
+  return status;
 }
 
-// If the name cannot be written, its new lease expires by itself.
-absl::Status EtcdLease::TakeName() {
+absl::Status EtcdLease::Grant() {
   etcdserverpb::LeaseGrantRequest request;
   request.set_ttl(ttl_s_);
   etcdserverpb::LeaseGrantResponse granted;
@@ -66,17 +75,8 @@ absl::Status EtcdLease::TakeName() {
         return endpoint.lease->LeaseGrant(context, request, &granted);
       });
   if (!status.ok()) return status;
-  const std::string name = RandomName();
-  const auto added = channels_->Txn(kCallTimeout, codec_->EncodeAddOwner(name, granted.id()));
-  if (!added.ok()) return added.status();
-  if (!added->succeeded()) {
-    return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
-                     "the random owner name already exists");
-  }
   lease_ = granted.id();
   granted_ = absl::Seconds(std::max<int64_t>(granted.ttl(), 1));
-  absl::MutexLock lock(&mutex_);
-  owner_ = name;
   return absl::OkStatus();
 }
 
@@ -99,22 +99,8 @@ absl::StatusOr<EtcdLease::LeaseState> EtcdLease::KeepAlive() {
 }
 
 void EtcdLease::Run() {
-  LeaseState state = LeaseState::kActive;
   absl::Duration pause = granted_ / 3;
-  while (Wait(pause)) {
-    pause = kRetryInterval;
-    if (state == LeaseState::kActive) {
-      const absl::StatusOr<LeaseState> renewed = KeepAlive();
-      if (!renewed.ok()) continue;
-      state = *renewed;
-    }
-    // Takes a new name immediately, because the other servers consider a server without a name dead.
-    if (state == LeaseState::kExpired) {
-      if (!TakeName().ok()) continue;
-      state = LeaseState::kActive;
-    }
-    pause = granted_ / 3;
-  }
+  while (Wait(pause)) pause = Refresh().ok() ? granted_ / 3 : kRetryInterval;
 }
 
 bool EtcdLease::Wait(absl::Duration duration) {

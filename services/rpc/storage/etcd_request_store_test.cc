@@ -135,15 +135,27 @@ TEST_F(EtcdRequestStoreTest, StopReleasesTheLeaseImmediately) {
   EXPECT_FALSE(IsAlive(owner));
 }
 
-TEST_F(EtcdRequestStoreTest, TakesANewOwnerNameAfterLosingItsLease) {
+TEST_F(EtcdRequestStoreTest, ReturnsUnderItsOldNameAfterLosingItsLease) {
   const auto client = NewClient(options_);
   ASSERT_OK(client->Start());
-  const std::string first = client->store().owner();
-  EndLease(first);
-  EXPECT_FALSE(IsAlive(first));
-  ASSERT_OK(WaitFor("a new name", kLimit, [&] { return client->store().owner() != first; }));
-  EXPECT_TRUE(IsAlive(client->store().owner()));
-  EXPECT_FALSE(IsAlive(first));
+  const std::string owner = client->store().owner();
+  for (int outage = 0; outage < 2; ++outage) {
+    EndLease(owner);
+    ASSERT_OK(WaitFor("the server to be alive again", kLimit, [&] { return IsAlive(owner); }));
+  }
+}
+
+TEST_F(EtcdRequestStoreTest, TakesARecordOnlyFromAnOwnerThatIsStillDead) {
+  const auto client = NewClient(options_);
+  ASSERT_OK(client->Start());
+  const std::string owner = client->store().owner();
+  const uint64_t revision = client->Do(CreateRecord{Id(1), "running"}).revision;
+  const StoreAnswer refused = witness_->Do(ReplaceRecord{Id(1), revision, "unknown", owner});
+  EXPECT_EQ(refused.verdict, StoreAnswer::Verdict::kConflict);
+  EXPECT_EQ(refused.record.value().value, "running");
+  ASSERT_OK(witness_->Do(ExpireRecords{0, {{Id(1), revision}}, owner}).status);
+  client->Stop();
+  EXPECT_EQ(witness_->Do(ReplaceRecord{Id(1), revision, "unknown", owner}).verdict, StoreAnswer::Verdict::kDone);
 }
 
 TEST_F(EtcdRequestStoreTest, KeepsFleetsSeparate) {

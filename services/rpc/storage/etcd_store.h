@@ -51,7 +51,6 @@ class EtcdRequestStore : public RequestStore {
   void Submit(std::vector<NumberedOperation> operations) override ABSL_LOCKS_EXCLUDED(mutex_);
   // The prefix tells clients that other servers can share the store.
   std::string id() const override { return "etcd-" + id_; }
-  // Changes if etcd has considered this server dead.
   std::string owner() const override { return lease_.owner(); }
   // Above all counters that any of the servers has reserved.
   uint64_t clock_start() const override { return clock_start_; }

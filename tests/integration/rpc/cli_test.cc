@@ -25,6 +25,8 @@ class Cli : public ::testing::Test {
   void SetUp() override {
     functions_.AddShell("fails", "echo too bad >&2; exit 3");
     functions_.AddShell("report", "echo report for $LAMPPOST_REQUEST_ID", R"("result":"text",)");
+    functions_.AddShell("warns", "echo saved; echo skipped a table >&2", R"("result":"none",)");
+    functions_.AddShell("leaves", "sleep 1000 >&- 2>&- & echo 1");
     functions_.AddShell("locked", "echo 1");
     chmod((functions_.path() + "/locked.sh").c_str(), 0644);
     ASSERT_OK(server_.Start());
@@ -51,6 +53,27 @@ TEST_F(Cli, ExitCodeShowsTheOutcome) {
   EXPECT_EQ(failed.exit_code, 5);
   EXPECT_THAT(failed.err, HasSubstr("EXIT_CODE"));
   EXPECT_THAT(failed.err, HasSubstr("too bad"));
+}
+
+TEST_F(Cli, OutcomeShowsTheOutputOfASuccessfulRunAfterARestart) {
+  const Finished call = Run({"call", "warns", "--request-id", "backup"});
+  EXPECT_EQ(call.out + call.err, "null\n");
+  ASSERT_OK(server_.Stop().status());
+  ASSERT_OK(server_.Start());
+  const Finished outcome = Run({"outcome", "backup"});
+  EXPECT_EQ(outcome.exit_code, 0);
+  EXPECT_THAT(outcome.err, ::testing::AllOf(HasSubstr("saved"), HasSubstr("skipped a table")));
+  EXPECT_EQ(Json::parse(Run({"-o", "json", "outcome", "backup"}).out)["error_output"], "skipped a table\n");
+}
+
+TEST_F(Cli, ReportsKilledProcesses) {
+  const Finished call = Run({"call", "leaves", "--request-id", "deployment"});
+  EXPECT_EQ(call.exit_code, 0);
+  EXPECT_EQ(call.out, "1\n");
+  EXPECT_THAT(call.err, HasSubstr("the server killed 1 process"));
+  EXPECT_EQ(Json::parse(Run({"-o", "json", "outcome", "deployment"}).out)["killed_processes"], 1);
+  EXPECT_OK(WaitFor("the log", absl::Seconds(20),
+                    [&] { return absl::StrContains(server_.Log(), "killed_processes=1"); }));
 }
 
 TEST_F(Cli, RetriesAfterALostReplyAndGetsTheStoredOutcome) {

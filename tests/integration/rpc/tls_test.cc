@@ -85,6 +85,17 @@ TEST_F(RpcTls, RolesLimitTheFunctionsThatAUserCanCall) {
   EXPECT_EQ(Run("ops", {"fault", "rpc", "clear"}).exit_code, 0);
 }
 
+TEST_F(RpcTls, TheRoleForOneFunctionReadsOnlyTheOutcomesOfThatFunction) {
+  ASSERT_EQ(Run("all", {"call", "echo", "password=swordfish", "--request-id", "echoed"}).exit_code, 0);
+  ASSERT_EQ(Run("all", {"call", "add", "a=1", "b=2", "--request-id", "added"}).exit_code, 0);
+  EXPECT_EQ(Run("adder", {"outcome", "added"}).out, "3\n");
+  const Finished denied = Run("adder", {"outcome", "echoed"});
+  EXPECT_EQ(denied.exit_code, 3);
+  EXPECT_THAT(denied.err, HasSubstr("PERMISSION_DENIED/ROLE_MISSING"));
+  for (const std::string user : {"reader", "all", "ops"})
+    EXPECT_THAT(Run(user, {"outcome", "echoed"}).out, HasSubstr("swordfish")) << user;
+}
+
 TEST_F(RpcTls, RejectsUnauthenticatedCallersOfAllMethods) {
   const auto channel = ChannelWith(tls_.WithCertificate(""));
   for (const std::string& method : Methods()) {

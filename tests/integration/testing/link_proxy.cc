@@ -32,7 +32,7 @@ void PrepareSocket(int fd) {
 
 }  // namespace
 
-LinkProxy::LinkProxy(int target_port) : target_port_(target_port) {
+LinkProxy::LinkProxy(std::vector<int> target_ports) : target_ports_(std::move(target_ports)) {
   listener_ = ListenOnLoopback(&port_);
   fcntl(listener_, F_SETFL, O_NONBLOCK);
   if (pipe2(wake_, O_NONBLOCK | O_CLOEXEC) != 0) wake_[0] = wake_[1] = -1;
@@ -142,7 +142,8 @@ void LinkProxy::Accept() {
   while (true) {
     const int client = accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
     if (client < 0) return;
-    const int target = mode_ == Mode::kCut ? -1 : ConnectToLoopback(target_port_);
+    const int target_port = target_ports_[accepted_++ % target_ports_.size()];
+    const int target = mode_ == Mode::kCut ? -1 : ConnectToLoopback(target_port);
     if (target < 0) {
       close(client);
       continue;

@@ -28,7 +28,9 @@ class LinkProxy {
   };
 
   // Listens on a free port and forwards to `target_port`, both on loopback.
-  explicit LinkProxy(int target_port);
+  explicit LinkProxy(int target_port) : LinkProxy(std::vector<int>{target_port}) {}
+  // The same as a load balancer: new connections go to these ports in turn.
+  explicit LinkProxy(std::vector<int> target_ports);
   ~LinkProxy();
   LinkProxy(const LinkProxy&) = delete;
   LinkProxy& operator=(const LinkProxy&) = delete;
@@ -74,7 +76,8 @@ class LinkProxy {
   void WriteDue(Connection* connection, Pipe* pipe);
   void DropEnded();
 
-  const int target_port_;
+  const std::vector<int> target_ports_;
+  size_t accepted_ = 0;  // Only for the thread.
   int listener_ = -1;
   int port_ = 0;
   int wake_[2] = {-1, -1};

@@ -150,14 +150,14 @@ class EngineServer {
       Settle();
     }
   }
-  void Finish(RunId run, RunResult result) {
-    engine_->Finished(run, std::move(result), now_);
+  void Finish(RunId run, RunResult result, ProgramReport program = {}) {
+    engine_->Finished(run, std::move(result), std::move(program), now_);
     Collect();
   }
-  void FinishKilled(RunId run) {
+  void FinishKilled(RunId run, ProgramReport program = {}) {
     FunctionError error;
     error.reason = kKilled;
-    Finish(run, error);
+    Finish(run, error, std::move(program));
   }
 
   void FinishNotStarted(RunId run) {
@@ -175,6 +175,7 @@ class EngineServer {
   RunId last_run() const { return starts_.back().request.run; }
   const std::vector<RunId>& kills() const { return kills_; }
   const std::vector<RunReport>& reports() const { return reports_; }
+  const std::vector<DroppedCall>& dropped_calls() const { return dropped_calls_; }
   const NumberedOperation& next_operation() const { return operations_.front(); }
   bool HasReply(CallerId caller) const { return replies_.count(caller) > 0; }
   const absl::StatusOr<CallReply>& ReplyOf(CallerId caller) const { return replies_.at(caller); }
@@ -186,6 +187,7 @@ class EngineServer {
     for (EngineOutput::Start& start : output.starts) starts_.push_back(std::move(start));
     for (const EngineOutput::Kill& kill : output.kills) kills_.push_back(kill.run);
     for (RunReport& report : output.run_reports) reports_.push_back(std::move(report));
+    for (DroppedCall& call : output.dropped_calls) dropped_calls_.push_back(std::move(call));
     for (EngineOutput::Reply& reply : output.replies) replies_.insert({reply.caller, std::move(reply.reply)});
     for (EngineOutput::LookReply& reply : output.look_replies) {
       look_replies_.insert({reply.caller, std::move(reply.reply)});
@@ -204,6 +206,7 @@ class EngineServer {
   std::vector<EngineOutput::Start> starts_;
   std::vector<RunId> kills_;
   std::vector<RunReport> reports_;
+  std::vector<DroppedCall> dropped_calls_;
   std::map<CallerId, absl::StatusOr<CallReply>> replies_;
   std::map<CallerId, absl::StatusOr<CallInfo>> look_replies_;
 };

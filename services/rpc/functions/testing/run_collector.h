@@ -81,8 +81,15 @@ class RunCollector final : public RunSink {
     progress_[run].push_back(std::move(progress));
   }
 
-  void Finished(RunId run, RunResult result) override {
+  // The report of the run that has finished last.
+  ProgramReport LastReport() {
     absl::MutexLock lock(&mu_);
+    return last_report_;
+  }
+
+  void Finished(RunId run, RunResult result, ProgramReport program) override {
+    absl::MutexLock lock(&mu_);
+    last_report_ = std::move(program);
     EXPECT_TRUE(results_.emplace(run, std::move(result)).second) << "run " << run << " ended twice";
   }
 
@@ -91,6 +98,7 @@ class RunCollector final : public RunSink {
   absl::Mutex mu_;
   std::map<RunId, RunResult> results_ ABSL_GUARDED_BY(mu_);
   std::map<RunId, std::vector<Progress>> progress_ ABSL_GUARDED_BY(mu_);
+  ProgramReport last_report_ ABSL_GUARDED_BY(mu_);
 };
 
 // Returns the result's JSON, or "REASON: message".

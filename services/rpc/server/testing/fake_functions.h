@@ -23,7 +23,7 @@ inline constexpr absl::Duration kWaitTimeout = absl::Seconds(20);
 class EchoRunnable : public Runnable {
  public:
   void Start(RunRequest request, RunSink* sink) override {
-    sink->Finished(request.run, MakeResult(request.params, request.result_bytes_max));
+    sink->Finished(request.run, MakeResult(request.params, request.result_bytes_max), {});
   }
   void Kill(RunId) override {}
 };
@@ -39,9 +39,9 @@ class HeldRunnable : public Runnable {
       sink->Progressed(request.run, {fraction, std::move(message)});
     }
     void Finish(const Json& result) const {
-      sink->Finished(request.run, MakeResult(result, request.result_bytes_max));
+      sink->Finished(request.run, MakeResult(result, request.result_bytes_max), {});
     }
-    void FinishWith(FunctionError error) const { sink->Finished(request.run, std::move(error)); }
+    void FinishWith(FunctionError error) const { sink->Finished(request.run, std::move(error), {}); }
   };
 
   void Start(RunRequest request, RunSink* sink) override {

@@ -17,7 +17,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from lamppost.clock.v1 import clock_pb2 as lamppost_dot_clock_dot_v1_dot_clock__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&lamppost/rpc/v1/function_service.proto\x12\x0flamppost.rpc.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\"\xa1\x01\n\x0b\x43\x61llRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\'\n\x06params\x18\x04 \x01(\x0b\x32\x17.google.protobuf.Struct\x12\x18\n\x10request_store_id\x18\x05 \x01(\t\"\x8c\x01\n\x0c\x43\x61llResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12)\n\x07outcome\x18\x03 \x01(\x0b\x32\x18.lamppost.rpc.v1.Outcome\x12\x10\n\x08replayed\x18\x04 \x01(\x08\"\xb0\x02\n\x07Outcome\x12(\n\x06result\x18\x01 \x01(\x0b\x32\x16.google.protobuf.ValueH\x00\x12/\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x1e.lamppost.rpc.v1.FunctionErrorH\x00\x12\x32\n\x07unknown\x18\x03 \x01(\x0b\x32\x1f.lamppost.rpc.v1.UnknownOutcomeH\x00\x12-\n\x07started\x18\x04 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12.\n\x08\x66inished\x18\x05 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12/\n\x0crun_duration\x18\x06 \x01(\x0b\x32\x19.google.protobuf.DurationB\x06\n\x04kind\"\x9c\x01\n\rFunctionError\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x16\n\texit_code\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x13\n\x06signal\x18\x04 \x01(\x05H\x01\x88\x01\x01\x12\x14\n\x0c\x65rror_output\x18\x05 \x01(\t\x12\x0e\n\x06output\x18\x06 \x01(\tB\x0c\n\n_exit_codeB\t\n\x07_signal\"X\n\x0eUnknownOutcome\x12\x35\n\x06reason\x18\x01 \x01(\x0e\x32%.lamppost.rpc.v1.UnknownOutcomeReason\x12\x0f\n\x07message\x18\x02 \x01(\t\"\xa7\x01\n\x11\x43\x61llStreamRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\'\n\x06params\x18\x04 \x01(\x0b\x32\x17.google.protobuf.Struct\x12\x18\n\x10request_store_id\x18\x05 \x01(\t\"\xcc\x01\n\x12\x43\x61llStreamResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12-\n\x08progress\x18\x03 \x01(\x0b\x32\x19.lamppost.rpc.v1.ProgressH\x00\x12+\n\x07outcome\x18\x04 \x01(\x0b\x32\x18.lamppost.rpc.v1.OutcomeH\x00\x12\x10\n\x08replayed\x18\x05 \x01(\x08\x42\x07\n\x05\x65vent\"?\n\x08Progress\x12\x15\n\x08\x66raction\x18\x01 \x01(\x01H\x00\x88\x01\x01\x12\x0f\n\x07message\x18\x02 \x01(\tB\x0b\n\t_fraction\"Q\n\x0eGetCallRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\xe5\x01\n\x0fGetCallResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.lamppost.rpc.v1.CallState\x12\x0e\n\x06method\x18\x04 \x01(\t\x12)\n\x07outcome\x18\x05 \x01(\x0b\x32\x18.lamppost.rpc.v1.Outcome\x12+\n\x08progress\x18\x06 \x01(\x0b\x32\x19.lamppost.rpc.v1.Progress\"\xa1\x01\n\x10ListCallsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0e\n\x06method\x18\x02 \x01(\t\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.lamppost.rpc.v1.CallState\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\"\x85\x01\n\x11ListCallsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12*\n\x05\x63\x61lls\x18\x02 \x03(\x0b\x32\x1b.lamppost.rpc.v1.ListedCall\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\"\xf9\x02\n\nListedCall\x12\x12\n\nrequest_id\x18\x01 \x01(\t\x12\x0e\n\x06method\x18\x02 \x01(\t\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.lamppost.rpc.v1.CallState\x12\x10\n\x08\x61ttempts\x18\x04 \x01(\x04\x12/\n\x0breceived_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x08\x64uration\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\'\n\x06params\x18\x07 \x01(\x0b\x32\x17.google.protobuf.Struct\x12+\n\x08progress\x18\x08 \x01(\x0b\x32\x19.lamppost.rpc.v1.Progress\x12)\n\x07outcome\x18\t \x01(\x0b\x32\x18.lamppost.rpc.v1.Outcome\x12\x14\n\x0c\x61\x62ort_reason\x18\n \x01(\t\x12\x15\n\rabort_message\x18\x0b \x01(\t\"C\n\x14ListFunctionsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"\xc4\x01\n\x15ListFunctionsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x30\n\tfunctions\x18\x02 \x03(\x0b\x32\x1d.lamppost.rpc.v1.FunctionInfo\x12\x32\n\x08problems\x18\x03 \x03(\x0b\x32 .lamppost.rpc.v1.FunctionProblem\x12\x18\n\x10request_store_id\x18\x04 \x01(\t\"\x90\x02\n\x0c\x46unctionInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\'\n\x06params\x18\x03 \x01(\x0b\x32\x17.google.protobuf.Struct\x12\x12\n\nidempotent\x18\x04 \x01(\x08\x12-\n\ntime_limit\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x17\n\x0f\x63oncurrency_max\x18\x06 \x01(\r\x12\x11\n\tqueue_max\x18\x07 \x01(\r\x12\x13\n\x0b\x63\x61ncellable\x18\x08 \x01(\x08\x12\x0e\n\x06source\x18\t \x01(\t\x12\x0f\n\x07running\x18\n \x01(\r\x12\x0f\n\x07waiting\x18\x0b \x01(\r\"0\n\x0f\x46unctionProblem\x12\x0c\n\x04\x66ile\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t*\x8f\x01\n\x14UnknownOutcomeReason\x12&\n\"UNKNOWN_OUTCOME_REASON_UNSPECIFIED\x10\x00\x12)\n%UNKNOWN_OUTCOME_REASON_SERVER_CRASHED\x10\x01\x12$\n UNKNOWN_OUTCOME_REASON_SHUT_DOWN\x10\x02*\x9f\x01\n\tCallState\x12\x1a\n\x16\x43\x41LL_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11\x43\x41LL_STATE_QUEUED\x10\x01\x12\x16\n\x12\x43\x41LL_STATE_RUNNING\x10\x02\x12\x13\n\x0f\x43\x41LL_STATE_DONE\x10\x03\x12\x1a\n\x16\x43\x41LL_STATE_INTERRUPTED\x10\x04\x12\x16\n\x12\x43\x41LL_STATE_ABORTED\x10\x05\x32\xc0\x03\n\x0f\x46unctionService\x12\x43\n\x04\x43\x61ll\x12\x1c.lamppost.rpc.v1.CallRequest\x1a\x1d.lamppost.rpc.v1.CallResponse\x12W\n\nCallStream\x12\".lamppost.rpc.v1.CallStreamRequest\x1a#.lamppost.rpc.v1.CallStreamResponse0\x01\x12Q\n\x07GetCall\x12\x1f.lamppost.rpc.v1.GetCallRequest\x1a .lamppost.rpc.v1.GetCallResponse\"\x03\x90\x02\x01\x12W\n\tListCalls\x12!.lamppost.rpc.v1.ListCallsRequest\x1a\".lamppost.rpc.v1.ListCallsResponse\"\x03\x90\x02\x01\x12\x63\n\rListFunctions\x12%.lamppost.rpc.v1.ListFunctionsRequest\x1a&.lamppost.rpc.v1.ListFunctionsResponse\"\x03\x90\x02\x01\x42@\n\x0flamppost.rpc.v1B\x14\x46unctionServiceProtoP\x01Z\x15lamppost/rpc/v1;rpcv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&lamppost/rpc/v1/function_service.proto\x12\x0flamppost.rpc.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\"\xa1\x01\n\x0b\x43\x61llRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\'\n\x06params\x18\x04 \x01(\x0b\x32\x17.google.protobuf.Struct\x12\x18\n\x10request_store_id\x18\x05 \x01(\t\"\x8c\x01\n\x0c\x43\x61llResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12)\n\x07outcome\x18\x03 \x01(\x0b\x32\x18.lamppost.rpc.v1.Outcome\x12\x10\n\x08replayed\x18\x04 \x01(\x08\"\xf0\x02\n\x07Outcome\x12(\n\x06result\x18\x01 \x01(\x0b\x32\x16.google.protobuf.ValueH\x00\x12/\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x1e.lamppost.rpc.v1.FunctionErrorH\x00\x12\x32\n\x07unknown\x18\x03 \x01(\x0b\x32\x1f.lamppost.rpc.v1.UnknownOutcomeH\x00\x12-\n\x07started\x18\x04 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12.\n\x08\x66inished\x18\x05 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12/\n\x0crun_duration\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0e\n\x06output\x18\x07 \x01(\t\x12\x14\n\x0c\x65rror_output\x18\x08 \x01(\t\x12\x18\n\x10killed_processes\x18\t \x01(\rB\x06\n\x04kind\"\x9c\x01\n\rFunctionError\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x16\n\texit_code\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x13\n\x06signal\x18\x04 \x01(\x05H\x01\x88\x01\x01\x12\x14\n\x0c\x65rror_output\x18\x05 \x01(\t\x12\x0e\n\x06output\x18\x06 \x01(\tB\x0c\n\n_exit_codeB\t\n\x07_signal\"X\n\x0eUnknownOutcome\x12\x35\n\x06reason\x18\x01 \x01(\x0e\x32%.lamppost.rpc.v1.UnknownOutcomeReason\x12\x0f\n\x07message\x18\x02 \x01(\t\"\xa7\x01\n\x11\x43\x61llStreamRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06method\x18\x03 \x01(\t\x12\'\n\x06params\x18\x04 \x01(\x0b\x32\x17.google.protobuf.Struct\x12\x18\n\x10request_store_id\x18\x05 \x01(\t\"\xcc\x01\n\x12\x43\x61llStreamResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12-\n\x08progress\x18\x03 \x01(\x0b\x32\x19.lamppost.rpc.v1.ProgressH\x00\x12+\n\x07outcome\x18\x04 \x01(\x0b\x32\x18.lamppost.rpc.v1.OutcomeH\x00\x12\x10\n\x08replayed\x18\x05 \x01(\x08\x42\x07\n\x05\x65vent\"?\n\x08Progress\x12\x15\n\x08\x66raction\x18\x01 \x01(\x01H\x00\x88\x01\x01\x12\x0f\n\x07message\x18\x02 \x01(\tB\x0b\n\t_fraction\"Q\n\x0eGetCallRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\xe5\x01\n\x0fGetCallResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.lamppost.rpc.v1.CallState\x12\x0e\n\x06method\x18\x04 \x01(\t\x12)\n\x07outcome\x18\x05 \x01(\x0b\x32\x18.lamppost.rpc.v1.Outcome\x12+\n\x08progress\x18\x06 \x01(\x0b\x32\x19.lamppost.rpc.v1.Progress\"\xa1\x01\n\x10ListCallsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0e\n\x06method\x18\x02 \x01(\t\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.lamppost.rpc.v1.CallState\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\"\x85\x01\n\x11ListCallsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12*\n\x05\x63\x61lls\x18\x02 \x03(\x0b\x32\x1b.lamppost.rpc.v1.ListedCall\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\"\xf9\x02\n\nListedCall\x12\x12\n\nrequest_id\x18\x01 \x01(\t\x12\x0e\n\x06method\x18\x02 \x01(\t\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.lamppost.rpc.v1.CallState\x12\x10\n\x08\x61ttempts\x18\x04 \x01(\x04\x12/\n\x0breceived_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x08\x64uration\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\'\n\x06params\x18\x07 \x01(\x0b\x32\x17.google.protobuf.Struct\x12+\n\x08progress\x18\x08 \x01(\x0b\x32\x19.lamppost.rpc.v1.Progress\x12)\n\x07outcome\x18\t \x01(\x0b\x32\x18.lamppost.rpc.v1.Outcome\x12\x14\n\x0c\x61\x62ort_reason\x18\n \x01(\t\x12\x15\n\rabort_message\x18\x0b \x01(\t\"C\n\x14ListFunctionsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\"\xc4\x01\n\x15ListFunctionsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x30\n\tfunctions\x18\x02 \x03(\x0b\x32\x1d.lamppost.rpc.v1.FunctionInfo\x12\x32\n\x08problems\x18\x03 \x03(\x0b\x32 .lamppost.rpc.v1.FunctionProblem\x12\x18\n\x10request_store_id\x18\x04 \x01(\t\"\x90\x02\n\x0c\x46unctionInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\'\n\x06params\x18\x03 \x01(\x0b\x32\x17.google.protobuf.Struct\x12\x12\n\nidempotent\x18\x04 \x01(\x08\x12-\n\ntime_limit\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x17\n\x0f\x63oncurrency_max\x18\x06 \x01(\r\x12\x11\n\tqueue_max\x18\x07 \x01(\r\x12\x13\n\x0b\x63\x61ncellable\x18\x08 \x01(\x08\x12\x0e\n\x06source\x18\t \x01(\t\x12\x0f\n\x07running\x18\n \x01(\r\x12\x0f\n\x07waiting\x18\x0b \x01(\r\"0\n\x0f\x46unctionProblem\x12\x0c\n\x04\x66ile\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t*\x8f\x01\n\x14UnknownOutcomeReason\x12&\n\"UNKNOWN_OUTCOME_REASON_UNSPECIFIED\x10\x00\x12)\n%UNKNOWN_OUTCOME_REASON_SERVER_CRASHED\x10\x01\x12$\n UNKNOWN_OUTCOME_REASON_SHUT_DOWN\x10\x02*\x9f\x01\n\tCallState\x12\x1a\n\x16\x43\x41LL_STATE_UNSPECIFIED\x10\x00\x12\x15\n\x11\x43\x41LL_STATE_QUEUED\x10\x01\x12\x16\n\x12\x43\x41LL_STATE_RUNNING\x10\x02\x12\x13\n\x0f\x43\x41LL_STATE_DONE\x10\x03\x12\x1a\n\x16\x43\x41LL_STATE_INTERRUPTED\x10\x04\x12\x16\n\x12\x43\x41LL_STATE_ABORTED\x10\x05\x32\xc0\x03\n\x0f\x46unctionService\x12\x43\n\x04\x43\x61ll\x12\x1c.lamppost.rpc.v1.CallRequest\x1a\x1d.lamppost.rpc.v1.CallResponse\x12W\n\nCallStream\x12\".lamppost.rpc.v1.CallStreamRequest\x1a#.lamppost.rpc.v1.CallStreamResponse0\x01\x12Q\n\x07GetCall\x12\x1f.lamppost.rpc.v1.GetCallRequest\x1a .lamppost.rpc.v1.GetCallResponse\"\x03\x90\x02\x01\x12W\n\tListCalls\x12!.lamppost.rpc.v1.ListCallsRequest\x1a\".lamppost.rpc.v1.ListCallsResponse\"\x03\x90\x02\x01\x12\x63\n\rListFunctions\x12%.lamppost.rpc.v1.ListFunctionsRequest\x1a&.lamppost.rpc.v1.ListFunctionsResponse\"\x03\x90\x02\x01\x42@\n\x0flamppost.rpc.v1B\x14\x46unctionServiceProtoP\x01Z\x15lamppost/rpc/v1;rpcv1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.rpc.v1.function_service_pb2', globals())
@@ -31,44 +31,44 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _FUNCTIONSERVICE.methods_by_name['ListCalls']._serialized_options = b'\220\002\001'
   _FUNCTIONSERVICE.methods_by_name['ListFunctions']._options = None
   _FUNCTIONSERVICE.methods_by_name['ListFunctions']._serialized_options = b'\220\002\001'
-  _UNKNOWNOUTCOMEREASON._serialized_start=3079
-  _UNKNOWNOUTCOMEREASON._serialized_end=3222
-  _CALLSTATE._serialized_start=3225
-  _CALLSTATE._serialized_end=3384
+  _UNKNOWNOUTCOMEREASON._serialized_start=3143
+  _UNKNOWNOUTCOMEREASON._serialized_end=3286
+  _CALLSTATE._serialized_start=3289
+  _CALLSTATE._serialized_end=3448
   _CALLREQUEST._serialized_start=186
   _CALLREQUEST._serialized_end=347
   _CALLRESPONSE._serialized_start=350
   _CALLRESPONSE._serialized_end=490
   _OUTCOME._serialized_start=493
-  _OUTCOME._serialized_end=797
-  _FUNCTIONERROR._serialized_start=800
-  _FUNCTIONERROR._serialized_end=956
-  _UNKNOWNOUTCOME._serialized_start=958
-  _UNKNOWNOUTCOME._serialized_end=1046
-  _CALLSTREAMREQUEST._serialized_start=1049
-  _CALLSTREAMREQUEST._serialized_end=1216
-  _CALLSTREAMRESPONSE._serialized_start=1219
-  _CALLSTREAMRESPONSE._serialized_end=1423
-  _PROGRESS._serialized_start=1425
-  _PROGRESS._serialized_end=1488
-  _GETCALLREQUEST._serialized_start=1490
-  _GETCALLREQUEST._serialized_end=1571
-  _GETCALLRESPONSE._serialized_start=1574
-  _GETCALLRESPONSE._serialized_end=1803
-  _LISTCALLSREQUEST._serialized_start=1806
-  _LISTCALLSREQUEST._serialized_end=1967
-  _LISTCALLSRESPONSE._serialized_start=1970
-  _LISTCALLSRESPONSE._serialized_end=2103
-  _LISTEDCALL._serialized_start=2106
-  _LISTEDCALL._serialized_end=2483
-  _LISTFUNCTIONSREQUEST._serialized_start=2485
-  _LISTFUNCTIONSREQUEST._serialized_end=2552
-  _LISTFUNCTIONSRESPONSE._serialized_start=2555
-  _LISTFUNCTIONSRESPONSE._serialized_end=2751
-  _FUNCTIONINFO._serialized_start=2754
-  _FUNCTIONINFO._serialized_end=3026
-  _FUNCTIONPROBLEM._serialized_start=3028
-  _FUNCTIONPROBLEM._serialized_end=3076
-  _FUNCTIONSERVICE._serialized_start=3387
-  _FUNCTIONSERVICE._serialized_end=3835
+  _OUTCOME._serialized_end=861
+  _FUNCTIONERROR._serialized_start=864
+  _FUNCTIONERROR._serialized_end=1020
+  _UNKNOWNOUTCOME._serialized_start=1022
+  _UNKNOWNOUTCOME._serialized_end=1110
+  _CALLSTREAMREQUEST._serialized_start=1113
+  _CALLSTREAMREQUEST._serialized_end=1280
+  _CALLSTREAMRESPONSE._serialized_start=1283
+  _CALLSTREAMRESPONSE._serialized_end=1487
+  _PROGRESS._serialized_start=1489
+  _PROGRESS._serialized_end=1552
+  _GETCALLREQUEST._serialized_start=1554
+  _GETCALLREQUEST._serialized_end=1635
+  _GETCALLRESPONSE._serialized_start=1638
+  _GETCALLRESPONSE._serialized_end=1867
+  _LISTCALLSREQUEST._serialized_start=1870
+  _LISTCALLSREQUEST._serialized_end=2031
+  _LISTCALLSRESPONSE._serialized_start=2034
+  _LISTCALLSRESPONSE._serialized_end=2167
+  _LISTEDCALL._serialized_start=2170
+  _LISTEDCALL._serialized_end=2547
+  _LISTFUNCTIONSREQUEST._serialized_start=2549
+  _LISTFUNCTIONSREQUEST._serialized_end=2616
+  _LISTFUNCTIONSRESPONSE._serialized_start=2619
+  _LISTFUNCTIONSRESPONSE._serialized_end=2815
+  _FUNCTIONINFO._serialized_start=2818
+  _FUNCTIONINFO._serialized_end=3090
+  _FUNCTIONPROBLEM._serialized_start=3092
+  _FUNCTIONPROBLEM._serialized_end=3140
+  _FUNCTIONSERVICE._serialized_start=3451
+  _FUNCTIONSERVICE._serialized_end=3899
 # @@protoc_insertion_point(module_scope)
