@@ -64,7 +64,8 @@ absl::StatusOr<Destination> CallRouter::ChooseOnly(Server server, const CallRout
                                                    int64_t timeout_ms) {
   std::string offered = Remembered(*server);
   if (route.store.is_bound() && offered != route.store.store_id()) {
-    // The address has led to another store. If it is a load balancer's, a new connection may find the right one.
+    // The address has led to another store. If it is a load balancer's, a new connection may find the right
+    // one.
     pool_->Reconnect(*server);
     absl::StatusOr<Server> reconnected = pool_->Next(deadline, timeout_ms);
     if (!reconnected.ok()) return reconnected.status();
@@ -114,7 +115,8 @@ absl::StatusOr<CallRouter::Server> CallRouter::Search(const std::string& request
   return candidates->front();
 }
 
-absl::StatusOr<std::vector<CallRouter::Server>> CallRouter::SearchAll(const std::string& request_id, Deadline deadline) {
+absl::StatusOr<std::vector<CallRouter::Server>> CallRouter::SearchAll(const std::string& request_id,
+                                                                      Deadline deadline) {
   // The failure, or else OK, by the position and the IP version of the servers. A name often has addresses of
   // a version at which no server can be reached, so the answers of one version are enough.
   std::map<size_t, std::map<bool, absl::Status>> answers;
@@ -179,8 +181,8 @@ absl::StatusOr<std::string> CallRouter::StoreOf(const ServerStubs& server, Deadl
 absl::StatusOr<std::string> CallRouter::AskForStore(const ServerStubs& server, Deadline deadline) {
   rpc::v1::ListFunctionsResponse response;
   const std::string name = server.name.empty() ? pool_->given()[0].HostPort() : server.name;
-  const absl::Status status =
-      ExplainMissingMethod(server.ListFunctions(std::min(deadline, DeadlineIn(kQuestionMsMax)), &response), name);
+  const absl::Status status = ExplainMissingMethod(
+      server.ListFunctions(std::min(deadline, DeadlineIn(kQuestionMsMax)), &response), name);
   pool_->OnEnd(server, status);
   if (!status.ok()) return status;
   if (response.request_store_id().empty()) {

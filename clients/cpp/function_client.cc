@@ -204,10 +204,11 @@ AttemptEnd FunctionClient::Attempt(const FunctionCallOptions& call, Request* req
       return end;
     }
     if (mismatches + 1 < (route.store.is_bound() ? 2 : kMismatchesMax)) continue;
-    end.status = MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch,
-                           route.store.is_bound()
-                               ? "the address no longer leads to the request store in which the call may have run"
-                               : "the address leads to servers with different request stores");
+    end.status =
+        MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreMismatch,
+                  route.store.is_bound()
+                      ? "the address no longer leads to the request store in which the call may have run"
+                      : "the address leads to servers with different request stores");
     return end;
   }
 }

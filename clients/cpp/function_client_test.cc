@@ -479,7 +479,8 @@ TEST_F(RequestStoresTest, AWaitingCallKeepsItsConnectionThroughALoadBalancer) {
   const FunctionCallResult result = FunctionClient(options_).Call("wait", Json::object());
   EXPECT_TRUE(result.ok()) << result.status;
   EXPECT_GE(result.attempts, 2);
-  EXPECT_NE(a_->service().seen().empty(), b_->service().seen().empty()) << "a run may be cancelled as abandoned";
+  EXPECT_NE(a_->service().seen().empty(), b_->service().seen().empty())
+      << "a run may be cancelled as abandoned";
 }
 
 TEST_F(RequestStoresTest, TheCallersIdDoesNotWaitForADeadServerBesideEtcd) {

@@ -37,7 +37,8 @@ struct CallRoute {
 struct Destination {
   std::shared_ptr<ServerStubs> server;
   std::string store_id;  // For the request.
-  // The store was chosen among several for a call that may have run. Even a rejected attempt then binds the call.
+  // The store was chosen among several for a call that may have run. Even a rejected attempt then binds the
+  // call.
   bool is_searched = false;
 };
 

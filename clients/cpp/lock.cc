@@ -205,8 +205,8 @@ absl::Status Lock::CheckExactness() {
   const v1::StatusResponse& node = result.response;
   if (node.shape() == v1::SHAPE_WITNESS) return WitnessRefusal(result.node);
   if (node.shape() != v1::SHAPE_PAIR) {
-    return NotExact(
-        absl::StrCat(result.node, " belongs to a cluster; use a pair, or start a single node with --pair and --id"));
+    return NotExact(absl::StrCat(
+        result.node, " belongs to a cluster; use a pair, or start a single node with --pair and --id"));
   }
   if (options_.inexact == InexactLock::kAllow) return absl::OkStatus();
   if (!node.peers().empty() && node.pair().witness().url().empty())

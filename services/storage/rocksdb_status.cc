@@ -34,7 +34,8 @@ absl::Status FromRocksDb(const rocksdb::Status& status, absl::string_view direct
   }
   if (IsLockHeld(status)) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirInUse,
-                     absl::StrCat("another process has the data directory ", directory, " open; stop that process, or use another --data-dir"));
+                     absl::StrCat("another process has the data directory ", directory,
+                                  " open; stop that process, or use another --data-dir"));
   }
   if (status.IsNotSupported()) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnsupported,

@@ -10,7 +10,8 @@ namespace {
 
 bool IsFinal(const absl::Status& status) {
   return status.code() != absl::StatusCode::kUnavailable &&
-         status.code() != absl::StatusCode::kResourceExhausted && ErrorReason(status) != "REQUEST_STORE_MISMATCH";
+         status.code() != absl::StatusCode::kResourceExhausted &&
+         ErrorReason(status) != "REQUEST_STORE_MISMATCH";
 }
 
 int64_t DrawSkew(Random* random) {
@@ -89,7 +90,8 @@ size_t Client::ServerFor(const RequestId& id) {
 // even one that was rejected binds the call.
 size_t Client::Route(Job* job, Request* attempt) {
   const size_t first = ServerFor(attempt->id);
-  const bool may_move = env_.setup->has_load_balancer && job->store.is_bound() && attempt->kind == Request::Kind::kCall;
+  const bool may_move =
+      env_.setup->has_load_balancer && job->store.is_bound() && attempt->kind == Request::Kind::kCall;
   const size_t server = may_move ? random_.Below(env_.setup->servers) : first;
   if (server != first) env_.journal->Strike(Fault::kOtherStore);
   attempt->store_id = job->store.StoreForAttempt(env_.setup->StoreIdOf(server));

@@ -25,8 +25,8 @@ namespace lamppost::rpc::sim {
   X(kOnce, "I10a", "a function that is not idempotent starts at most once per id")                       \
   X(kAcknowledged, "I10b", "an outcome belongs to a run with its id that has taken effect")              \
   X(kSameOutcome, "I10c", "all replies to an id are equal")                                              \
-  X(kUnknown, "I10d", "an outcome is unknown only if its server is down or has no lease")             \
-  X(kRepeat, "I10e", "a run is repeated only if its server is down or has no lease")               \
+  X(kUnknown, "I10d", "an outcome is unknown only if its server is down or has no lease")                \
+  X(kRepeat, "I10e", "a run is repeated only if its server is down or has no lease")                     \
   X(kRecorded, "recorded", "a run starts only when its record is durable")                               \
   X(kDurable, "durable", "an outcome is durable before the reply")                                       \
   X(kExpired, "expired", "an expired id is never recorded again; only expired ids are rejected as such") \

@@ -91,7 +91,8 @@ void Oracle::StoredDone(const RequestId& id, Facts* facts, const Record& record)
 
 void Oracle::Deleted(const RequestId& id, uint64_t expiry_bound_ms) {
   Facts& facts = ids_[id];
-  if (!facts.stored) return journal_.Violated(CheckId::kOnce, absl::StrCat(Name(id), " was recorded in two stores"));
+  if (!facts.stored)
+    return journal_.Violated(CheckId::kOnce, absl::StrCat(Name(id), " was recorded in two stores"));
   const Record record = *std::exchange(facts.stored, std::nullopt);
   facts.outcome_deleted |= facts.outcome.has_value();
   if (expiry_bound_ms != 0) {
@@ -125,8 +126,8 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
   const std::string what = spec.name + CanonicalText(request.params);
   const bool recorded = facts.recorded.contains({incarnation.owner, request.run});
   journal_.Expect(CheckId::kRecorded, recorded, Name(request.id), " starts before its record is durable");
-  journal_.Expect(CheckId::kReturned, !facts.returned.contains({incarnation.owner, request.run}), Name(request.id),
-                  " starts after it was returned");
+  journal_.Expect(CheckId::kReturned, !facts.returned.contains({incarnation.owner, request.run}),
+                  Name(request.id), " starts after it was returned");
   // The check is per incarnation, because servers have different clocks. It does not apply if wall clocks
   // jump: once a clock has been set back, the id is no longer too old.
   journal_.Expect(CheckId::kExpired,
@@ -255,9 +256,10 @@ void Oracle::CheckRefusal(const IncarnationFacts& incarnation, const Request& re
   }
   if (reason == "RUN_NOT_STARTED") {
     const auto run = facts.not_started.find(incarnation.owner);
-    return journal_.Expect(CheckId::kReturned,
-                           run != facts.not_started.end() && facts.returned.contains({incarnation.owner, run->second}),
-                           Name(request.id), " is reported as unused, but its record was not deleted");
+    return journal_.Expect(
+        CheckId::kReturned,
+        run != facts.not_started.end() && facts.returned.contains({incarnation.owner, run->second}),
+        Name(request.id), " is reported as unused, but its record was not deleted");
   }
   if (reason == "REQUEST_STORE_MISMATCH") {
     return journal_.Expect(CheckId::kReplies, request.store_id != setup_.StoreIdOf(incarnation.server),

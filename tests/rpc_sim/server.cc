@@ -263,8 +263,9 @@ void Server::Receive(const Request& request) {
       incarnation->engine.Look(caller, request.id, Now());
     } else {
       if (request.store_id == env_.setup->StoreIdOf(index_)) incarnation->order.Called(caller, request);
-      incarnation->engine.Call(caller, {request.id, request.method, request.params, ToString(request.id), request.store_id},
-                               Now());
+      incarnation->engine.Call(
+          caller, {request.id, request.method, request.params, ToString(request.id), request.store_id},
+          Now());
     }
     DeliverLater(request.timeout_ms * 1000, [this, caller](Incarnation* now) { Leave(now, caller); });
   });

@@ -52,8 +52,8 @@ struct Setup {
   uint64_t seed = 0;
   StoreKind store = StoreKind::kLocal;
   size_t servers = 1;
-  // With local stores: the servers have one address, and each attempt reaches any of them. Otherwise a request
-  // id always goes to the same server.
+  // With local stores: the servers have one address, and each attempt reaches any of them. Otherwise a
+  // request id always goes to the same server.
   bool has_load_balancer = false;
   size_t clients = 3;
   size_t jobs = 40;           // Calls of all clients together.
@@ -75,7 +75,9 @@ struct Setup {
   size_t swaps = 0;  // Of a server's functions.
 
   // The RequestStore::id at this server.
-  std::string StoreIdOf(size_t server) const { return std::to_string(store == StoreKind::kLocal ? server : 0); }
+  std::string StoreIdOf(size_t server) const {
+    return std::to_string(store == StoreKind::kLocal ? server : 0);
+  }
 
   // The limit on concurrent runs of a function at a server. After a swap, the runs of several registries
   // count together, and each registry has its own limit.

@@ -658,8 +658,7 @@ ParsedArguments Help(const std::vector<std::string>& topic) {
     verb = verbs[0];
   }
   parsed.output = HelpText(*verb, HelpColumns());
-  if (!topic.empty())
-    absl::StrAppend(&parsed.output, "\n'lamppost help' shows the global options.\n");
+  if (!topic.empty()) absl::StrAppend(&parsed.output, "\n'lamppost help' shows the global options.\n");
   return parsed;
 }
 

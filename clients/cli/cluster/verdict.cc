@@ -922,9 +922,10 @@ std::string NextStep(const Verdict& verdict) {
                   [](const auto& finding) { return absl::StrContains(finding.advice, section::kWitness); });
   const std::string step =
       is_peer_down && verdict.waiting.size() == 1
-          ? absl::StrCat(has_witness_problem ? "If the witness is down, restart it first; that may be enough. " : "",
-                         "Bring the other node back. Only if it is permanently lost, run ",
-                         ForceCommand(verdict.waiting.front()), ".")
+          ? absl::StrCat(
+                has_witness_problem ? "If the witness is down, restart it first; that may be enough. " : "",
+                "Bring the other node back. Only if it is permanently lost, run ",
+                ForceCommand(verdict.waiting.front()), ".")
           : "Reconnect the nodes. If one node is permanently lost, force a failover to the other.";
   return Printable(WithSection(step, section::kNoService)) + "\n";
 }

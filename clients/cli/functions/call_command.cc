@@ -100,7 +100,8 @@ client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
 }
 
 // Shows the ends of a program's two output streams, unless they are empty. `whose` refers to the program.
-std::string FormatOutputEnds(absl::string_view whose, absl::string_view output, absl::string_view error_output) {
+std::string FormatOutputEnds(absl::string_view whose, absl::string_view output,
+                             absl::string_view error_output) {
   std::string text;
   const auto add_stream = [&](absl::string_view name, absl::string_view end) {
     if (end.empty()) return;
@@ -118,12 +119,15 @@ std::string FormatOutputEnds(absl::string_view whose, absl::string_view output, 
 void PrintProgramReport(Context* context, const rpc::v1::Outcome& outcome) {
   const Arguments& arguments = context->arguments();
   std::ostream& err = *context->io().err;
-  const bool shows_output = outcome.has_unknown() || (outcome.has_result() && arguments.verb == Verb::kOutcome);
+  const bool shows_output =
+      outcome.has_unknown() || (outcome.has_result() && arguments.verb == Verb::kOutcome);
   if (shows_output && arguments.format != OutputFormat::kJson)
     err << FormatOutputEnds("the program's", outcome.output(), outcome.error_output());
   if (const uint32_t count = outcome.killed_processes(); count > 0) {
-    err << "warning: the server killed " << count << (count == 1 ? " process that was" : " processes that were")
-        << " still running after the program had exited, so some work may be incomplete; make the script wait "
+    err << "warning: the server killed " << count
+        << (count == 1 ? " process that was" : " processes that were")
+        << " still running after the program had exited, so some work may be incomplete; make the script "
+           "wait "
            "for its background processes\n";
   }
   err << std::flush;
@@ -133,7 +137,8 @@ void PrintProgramReport(Context* context, const rpc::v1::Outcome& outcome) {
 int PrintOutcome(Context* context, const rpc::v1::Outcome& outcome, const Json& json) {
   const OutputFormat format = context->arguments().format;
   if (format == OutputFormat::kJson) *context->io().out << TerminalJson(json) << "\n" << std::flush;
-  if (format != OutputFormat::kJson && outcome.has_result()) context->Print(FormatValue(outcome.result(), format));
+  if (format != OutputFormat::kJson && outcome.has_result())
+    context->Print(FormatValue(outcome.result(), format));
   if (format != OutputFormat::kJson && outcome.has_error())
     *context->io().err << FormatFunctionError(outcome.error(), context->io().err_colour);
   PrintProgramReport(context, outcome);

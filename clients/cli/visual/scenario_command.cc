@@ -215,10 +215,10 @@ absl::Status ScenarioRunner::UnexpectedResult(const std::string& what) {
 absl::StatusOr<std::unique_ptr<ScenarioRunner>> ScenarioRunner::Open(Context* context,
                                                                      const Directory& directory) {
   if (directory.entries().size() < kScenarioNodes) {
-    return FailedPrecondition(
-        reasons::kTooFewMembers,
-        absl::StrCat("this scenario needs three members, but the cluster has only ", directory.entries().size(),
-                     "; for a pair with a witness, run 'lamppost scenario failover'"));
+    return FailedPrecondition(reasons::kTooFewMembers,
+                              absl::StrCat("this scenario needs three members, but the cluster has only ",
+                                           directory.entries().size(),
+                                           "; for a pair with a witness, run 'lamppost scenario failover'"));
   }
   std::unique_ptr<ScenarioRunner> runner = OfFirst(kScenarioNodes, context, directory);
   if (absl::Status status = runner->CheckUnused(); !status.ok()) return status;

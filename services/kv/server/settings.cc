@@ -576,10 +576,9 @@ absl::Status CheckIdIsGiven(const Flags& flags) {
       "--id is required with ", option,
       ", because each node and witness needs a unique name; add one, such as --id ",
       flags.as_witness ? "W" : "A",
-      flags.as_witness
-          ? ""
-          : absl::StrCat(". To keep the data of a node that ran without --id, use --id ", kDefaultNodeId,
-" from now on")));
+      flags.as_witness ? ""
+                       : absl::StrCat(". To keep the data of a node that ran without --id, use --id ",
+                                      kDefaultNodeId, " from now on")));
 }
 
 absl::StatusOr<Settings> Check(Flags flags) {

@@ -22,8 +22,8 @@
 // the record and waits while the record's owner is alive. If the owner is dead, the outcome becomes
 // "unknown", or, if the function is idempotent, a compare-and-swap takes the record over and the function
 // runs again. Both changes take effect only if the owner is still dead, because a server that has merely lost
-// contact with the store can return. Nothing else starts a run, so a function that is not idempotent starts at
-// most once. The records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low
+// contact with the store can return. Nothing else starts a run, so a function that is not idempotent starts
+// at most once. The records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low
 // Latency", SOSP 2015).
 //
 // Calls get their slots in the order of their first arrival (engine_queue.cc). EndUnstartedRun decides

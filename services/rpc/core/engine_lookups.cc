@@ -151,9 +151,10 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   }
 }
 
-// Gives a stray record the outcome "unknown". A record becomes stray if this server's CreateRecord or takeover times out, but takes effect later, after the engine has dropped the request. The record then names a live owner that
-// runs nothing, so other servers would wait for it forever. If the sweeper has merely read an outdated
-// version of the record, the compare-and-swap fails.
+// Gives a stray record the outcome "unknown". A record becomes stray if this server's CreateRecord or
+// takeover times out, but takes effect later, after the engine has dropped the request. The record then names
+// a live owner that runs nothing, so other servers would wait for it forever. If the sweeper has merely read
+// an outdated version of the record, the compare-and-swap fails.
 void Engine::EndIfStray(const StoredRecord& stored) {
   if (killing_ || requests_.contains(stored.id)) return;
   absl::StatusOr<Record> record = DecodeRecord(stored.value);

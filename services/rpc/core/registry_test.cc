@@ -21,7 +21,9 @@ using ::testing::Not;
 
 class NullRunnable final : public Runnable {
  public:
-  void Start(RunRequest request, RunSink* sink) override { sink->Finished(request.run, std::string("null"), {}); }
+  void Start(RunRequest request, RunSink* sink) override {
+    sink->Finished(request.run, std::string("null"), {});
+  }
   void Kill(RunId) override {}
 };
 

@@ -87,8 +87,8 @@ struct ScanRecords {
   size_t records_max = 100;
 };
 
-// Reports whether a server process is alive. Returns kDone with owner_is_alive. A shared store treats a server
-// as dead after some time without contact, and as alive again once the server has reconnected.
+// Reports whether a server process is alive. Returns kDone with owner_is_alive. A shared store treats a
+// server as dead after some time without contact, and as alive again once the server has reconnected.
 struct FindOwner {
   std::string owner;
 };

@@ -29,7 +29,8 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr char kGuardName[] = "function-guard";
-// The guard's own descriptors. The guard closes all others, so that it keeps no pipe of the program open for writing.
+// The guard's own descriptors. The guard closes all others, so that it keeps no pipe of the program open for
+// writing.
 constexpr int kReportFd = kHeldFd + 1;
 constexpr int kFailureFd = kHeldFd + 2;
 // Read ends of the program's standard output and standard error. The guard only polls them.
@@ -193,7 +194,8 @@ class Guard {
   void PlanKillOfLeftovers(uint64_t now_ms, bool is_cancelled) {
     if (!exited_at_ms_) {
       exited_at_ms_ = now_ms;
-      const uint64_t left_ms = limits_.output_wait_end_ms - std::min(limits_.output_wait_end_ms, now_ms - started_ms_);
+      const uint64_t left_ms =
+          limits_.output_wait_end_ms - std::min(limits_.output_wait_end_ms, now_ms - started_ms_);
       kill_at_ms_ = now_ms + std::max(std::min(limits_.output_wait_ms, left_ms), limits_.linger_ms);
     }
     if (is_cancelled) kill_at_ms_ = std::min(*kill_at_ms_, *exited_at_ms_ + limits_.linger_ms);
@@ -225,9 +227,9 @@ class Guard {
   const ProgramLimits limits_;
   const uint64_t started_ms_ = ClockMs(CLOCK_MONOTONIC);
   LimitCheck check_;
-  bool reaped_ = false;                 // The program.
+  bool reaped_ = false;                   // The program.
   std::optional<uint64_t> exited_at_ms_;  // Set if the program has exited by itself, and left processes.
-  std::optional<uint64_t> kill_at_ms_;  // Set once the program has got SIGTERM, or has ended.
+  std::optional<uint64_t> kill_at_ms_;    // Set once the program has got SIGTERM, or has ended.
   GuardReport report_;
 };
 

@@ -68,7 +68,7 @@ struct LaunchReport {
   // Otherwise: the status of wait(2).
   int32_t wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
-  bool terminated = false;  // The guard has sent SIGTERM before the program ended.
+  bool terminated = false;        // The guard has sent SIGTERM before the program ended.
   uint32_t killed_processes = 0;  // As in ProgramReport.
 };
 

@@ -120,8 +120,9 @@ class ProcessRunnable::Run final : public ProgramListener {
     const bool is_output_the_result =
         format_ != ResultFormat::kNone && std::holds_alternative<std::string>(result);
     runs_->erase(request_.run);
-    sink_->Finished(request_.run, std::move(result),
-                    {is_output_the_result ? "" : output_end_.Text(), error_output_.Text(), end.killed_processes});
+    sink_->Finished(
+        request_.run, std::move(result),
+        {is_output_the_result ? "" : output_end_.Text(), error_output_.Text(), end.killed_processes});
   }
 
  private:

@@ -128,7 +128,8 @@ TEST_F(ProcessRunnableTest, ReturnsErrorsReportedByTheProgram) {
 
 TEST_F(ProcessRunnableTest, RejectsMissingOrInvalidJsonResults) {
   const std::string start = "RESULT_NOT_JSON: the program itself succeeded, but ";
-  const std::string advice = R"(; add "result": "text" to the manifest to return plain text, or "none" to return nothing)";
+  const std::string advice =
+      R"(; add "result": "text" to the manifest to return plain text, or "none" to return nothing)";
   EXPECT_EQ(TextOf(Call("#!/bin/sh\n")), start + "it wrote no result to its standard output" + advice);
   EXPECT_EQ(TextOf(Call("#!/bin/sh\necho Hello\n")),
             start + "its standard output is not JSON; it begins with \"Hello\"" + advice);
@@ -162,11 +163,15 @@ TEST_F(ProcessRunnableTest, EveryRunReportsTheEndOfBothStreams) {
 TEST_F(ProcessRunnableTest, AcceptsALogOfAnySizeAndEncoding) {
   EXPECT_EQ(TextOf(CallWith(ResultFormat::kNone, "#!/bin/sh\nhead -c 9000000 /dev/urandom\n")), "null");
   EXPECT_TRUE(IsUtf8(runs_.LastReport().output));
-  EXPECT_EQ(TextOf(CallWith(ResultFormat::kNone, "#!/bin/sh\necho '{\"error\":{\"reason\":\"A\"}}'; exit 1\n")), "A: ");
+  EXPECT_EQ(
+      TextOf(CallWith(ResultFormat::kNone, "#!/bin/sh\necho '{\"error\":{\"reason\":\"A\"}}'; exit 1\n")),
+      "A: ");
 }
 
 TEST_F(ProcessRunnableTest, SupportsPlainTextResults) {
-  const auto call = [this](const std::string& script) { return TextOf(CallWith(ResultFormat::kText, script)); };
+  const auto call = [this](const std::string& script) {
+    return TextOf(CallWith(ResultFormat::kText, script));
+  };
   EXPECT_EQ(call("#!/bin/sh\necho Hello; echo '  \"7\"'; echo\n"), R"("Hello\n  \"7\"\n")");
   EXPECT_EQ(call("#!/bin/sh\n"), R"("")");
   EXPECT_EQ(call("#!/bin/sh\nprintf 7\n"), R"("7")");
@@ -177,8 +182,9 @@ TEST_F(ProcessRunnableTest, SupportsPlainTextResults) {
 
 TEST_F(ProcessRunnableTest, RejectsResultsOverTheSizeLimit) {
   const FunctionError error = ErrorOf(Call("#!/bin/sh\nseq 999999; sleep 0.2; echo finished >&2\n"));
-  EXPECT_THAT(TextOf(error), StartsWith("RESULT_TOO_LARGE: the program itself succeeded, but it wrote more than "
-                                        "1048576 bytes (result_bytes_max) to its standard output"));
+  EXPECT_THAT(TextOf(error),
+              StartsWith("RESULT_TOO_LARGE: the program itself succeeded, but it wrote more than "
+                         "1048576 bytes (result_bytes_max) to its standard output"));
   EXPECT_EQ(error.exit_code, 0);
   EXPECT_EQ(runs_.LastReport().error_output, "finished\n");
   EXPECT_EQ(ErrorOf(Call("#!/bin/sh\nseq 999999; exit 3\n")).exit_code, 3);
@@ -200,8 +206,9 @@ TEST_F(ProcessRunnableTest, LimitsTheNumberOfPrograms) {
 }
 
 TEST_F(ProcessRunnableTest, KeepsTheEndOfTheErrorOutputAsValidUtf8) {
-  Call("#!/usr/bin/env python3\nimport os\nfor i in range(100000): os.write(2, b'line %d\\n' % i)\n"
-       "os.write(2, b'odd \\377\\0 end')\nexit(1)\n");
+  Call(
+      "#!/usr/bin/env python3\nimport os\nfor i in range(100000): os.write(2, b'line %d\\n' % i)\n"
+      "os.write(2, b'odd \\377\\0 end')\nexit(1)\n");
   const ProgramReport report = runs_.LastReport();
   EXPECT_LE(report.error_output.size(), kErrorOutputBytesMax);
   EXPECT_GT(report.error_output.size(), kErrorOutputBytesMax / 2);
@@ -347,7 +354,8 @@ wait
 
 TEST_F(ProcessRunnableTest, WaitsForChildrenThatHoldEitherOutputOpen) {
   for (const std::string redirection : {">/dev/null", "2>/dev/null"}) {
-    const std::string script = "#!/bin/sh\nrm -f late; (sleep 0.3; touch late) " + redirection + " &\necho 1\n";
+    const std::string script =
+        "#!/bin/sh\nrm -f late; (sleep 0.3; touch late) " + redirection + " &\necho 1\n";
     EXPECT_EQ(TextOf(runs_.Call(*MakePatientFunction(script, 0), {})), "1");
     EXPECT_EQ(access((directory_ + "/late").c_str(), F_OK), 0) << redirection;
   }
@@ -359,7 +367,8 @@ TEST_F(ProcessRunnableTest, CountsNoChildThatFinishesInTime) {
 }
 
 TEST_F(ProcessRunnableTest, KillsAndCountsChildrenWithoutTheOutputAtOnce) {
-  const auto function = MakePatientFunction("#!/bin/sh\nfor i in 1 2; do sleep 1000 >&- 2>&- & done; echo 1\n", 0);
+  const auto function =
+      MakePatientFunction("#!/bin/sh\nfor i in 1 2; do sleep 1000 >&- 2>&- & done; echo 1\n", 0);
   EXPECT_EQ(TextOf(runs_.Call(*function, {})), "1");
   EXPECT_EQ(runs_.LastReport().killed_processes, 2u);
   EXPECT_TRUE(Eventually([&] { return MarkedProcesses(launcher_.pid()).empty(); }));

@@ -21,7 +21,7 @@ struct ProgramEnd {
   std::string not_started;  // Why it did not start. Empty unless it is certain that exec has not succeeded.
   int wait_status = 0;
   ExceededLimit exceeded = ExceededLimit::kNone;
-  bool terminated = false;  // It got SIGTERM from its guard, so even exit code 0 does not mean success.
+  bool terminated = false;        // It got SIGTERM from its guard, so even exit code 0 does not mean success.
   uint32_t killed_processes = 0;  // As in ProgramReport.
   ProgramLimits limits;
 };

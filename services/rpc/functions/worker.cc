@@ -30,7 +30,8 @@ constexpr char kNotWritten[] = "the worker exited before it received the call";
 
 // Whether the line is plain text from a print statement, and not even a broken answer.
 bool IsLogLine(absl::string_view line) {
-  return !absl::StartsWith(absl::StripLeadingAsciiWhitespace(line), "{") && !absl::StrContains(line, "\"request_id\"");
+  return !absl::StartsWith(absl::StripLeadingAsciiWhitespace(line), "{") &&
+         !absl::StrContains(line, "\"request_id\"");
 }
 
 FunctionError WorkerFailed(absl::string_view message) {
@@ -145,7 +146,8 @@ void Worker::Answer(RunResult result) {
 
 void Worker::Finish(RunResult result, uint32_t killed_processes) {
   // After an ordinary success, the standard output has only the result and the progress.
-  const bool shows_output = (has_logged_ || failure_ || std::holds_alternative<FunctionError>(result)) && !wrote_late_answer_;
+  const bool shows_output =
+      (has_logged_ || failure_ || std::holds_alternative<FunctionError>(result)) && !wrote_late_answer_;
   progress_->Flush();
   progress_.reset();
   const WorkerCall call = *std::exchange(call_, std::nullopt);
@@ -153,11 +155,12 @@ void Worker::Finish(RunResult result, uint32_t killed_processes) {
                       {shows_output ? output_.Text() : "", error_output_.Text(), killed_processes});
 }
 
-// The worker may be in the middle of its work, so it is not killed. It finds its input closed when it asks for
-// the next call, and exits. The current call gets `error`, unless the worker still sends a valid answer.
+// The worker may be in the middle of its work, so it is not killed. It finds its input closed when it asks
+// for the next call, and exits. The current call gets `error`, unless the worker still sends a valid answer.
 void Worker::Retire(FunctionError error) {
   if (!failure_) {
-    Log(LogLevel::kWarn, "replacing a worker after invalid output", {{"command", command_}, {"reason", error.reason}});
+    Log(LogLevel::kWarn, "replacing a worker after invalid output",
+        {{"command", command_}, {"reason", error.reason}});
     failure_ = std::move(error);
   }
   ending_ = true;

@@ -83,7 +83,7 @@ class Worker final : public ProgramListener {
   std::optional<ProgressRelay> progress_;
   std::optional<FunctionError> failure_;  // The first violation of the protocol.
   bool call_written_ = false;             // At least one byte of the present call.
-  bool has_logged_ = false;  // The current call has printed plain text to standard output.
+  bool has_logged_ = false;               // The current call has printed plain text to standard output.
   bool output_closed_ = false;
   bool wrote_late_answer_ = false;
   bool killed_ = false;

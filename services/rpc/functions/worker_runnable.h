@@ -38,8 +38,8 @@ struct WorkerOptions {
 
 // A call fails with WORKER_FAILED if its worker ends without a valid answer, with MEMORY_LIMIT if the
 // worker exceeds that limit, and with kNotStarted if no worker starts or no byte of the call reaches one.
-// Invalid output never kills a worker during a call: the worker may finish, and is replaced afterwards. Killing
-// a run kills its worker.
+// Invalid output never kills a worker during a call: the worker may finish, and is replaced afterwards.
+// Killing a run kills its worker.
 class WorkerRunnable final : public Runnable {
  public:
   WorkerRunnable(std::shared_ptr<ProgramHost> host, ProgramSpec program, WorkerOptions options);

@@ -127,7 +127,8 @@ TEST_F(WorkerRunnableTest, FailureHasTheOutputOfItsOwnCall) {
 TEST_F(WorkerRunnableTest, KeepsAWorkerThatLogsToItsStandardOutput) {
   const auto function = MakeWorker();
   for (const int bytes : {5, 9 << 20}) {
-    EXPECT_EQ(TextOf(runs_.Call(*function, {{"do", "chatter"}, {"start", ""}, {"bytes", bytes}})), "\"done\"");
+    EXPECT_EQ(TextOf(runs_.Call(*function, {{"do", "chatter"}, {"start", ""}, {"bytes", bytes}})),
+              "\"done\"");
     EXPECT_THAT(runs_.LastReport().output, HasSubstr("xxxxx"));
   }
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "3");
@@ -136,7 +137,8 @@ TEST_F(WorkerRunnableTest, KeepsAWorkerThatLogsToItsStandardOutput) {
 TEST_F(WorkerRunnableTest, LetsAWorkerFinishItsCallAfterABrokenAnswer) {
   const auto function = MakeWorker();
   for (const int bytes : {5, 9 << 20}) {
-    EXPECT_EQ(TextOf(runs_.Call(*function, {{"do", "chatter"}, {"start", "{"}, {"bytes", bytes}})), "\"done\"");
+    EXPECT_EQ(TextOf(runs_.Call(*function, {{"do", "chatter"}, {"start", "{"}, {"bytes", bytes}})),
+              "\"done\"");
     EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
   }
 }

@@ -106,7 +106,8 @@ absl::Status WriteResult(const std::string& text, v1::Outcome* message) {
   if (message->result().ByteSizeLong() <= kResultMessageBytesMax) return absl::OkStatus();
   message->mutable_error()->set_reason(reasons::kResultTooLarge);
   message->mutable_error()->set_message(
-      absl::StrCat("the function succeeded, but its result does not fit into a message of ", kResultMessageBytesMax, " bytes"));
+      absl::StrCat("the function succeeded, but its result does not fit into a message of ",
+                   kResultMessageBytesMax, " bytes"));
   return absl::OkStatus();
 }
 

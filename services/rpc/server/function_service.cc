@@ -200,9 +200,10 @@ void AnswerFromEngine(Driver* driver, std::unique_ptr<Call> call, Fill fill) {
 
 // Does not name the function, which the caller has no right to know.
 absl::Status OutcomeOfAnotherFunction() {
-  return MakeError(absl::StatusCode::kPermissionDenied, reasons::kRoleMissing,
-                   "this request id belongs to a function that you may not call; reading its outcome requires "
-                   "the role read, or call:METHOD for that function");
+  return MakeError(
+      absl::StatusCode::kPermissionDenied, reasons::kRoleMissing,
+      "this request id belongs to a function that you may not call; reading its outcome requires "
+      "the role read, or call:METHOD for that function");
 }
 
 grpc::Status ConnectionLost() {

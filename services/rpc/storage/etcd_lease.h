@@ -56,8 +56,8 @@ class EtcdLease {
   const std::string owner_ = RandomName();
 
   // Used by the thread, once it runs.
-  int64_t lease_ = 0;  // 0: none.
-  bool has_key_ = false;  // Whether the key is attached to lease_.
+  int64_t lease_ = 0;       // 0: none.
+  bool has_key_ = false;    // Whether the key is attached to lease_.
   absl::Duration granted_;  // The TTL that etcd granted, which may be longer.
 
   absl::Mutex mutex_;

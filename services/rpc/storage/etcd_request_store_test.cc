@@ -155,7 +155,8 @@ TEST_F(EtcdRequestStoreTest, TakesARecordOnlyFromAnOwnerThatIsStillDead) {
   EXPECT_EQ(refused.record.value().value, "running");
   ASSERT_OK(witness_->Do(ExpireRecords{0, {{Id(1), revision}}, owner}).status);
   client->Stop();
-  EXPECT_EQ(witness_->Do(ReplaceRecord{Id(1), revision, "unknown", owner}).verdict, StoreAnswer::Verdict::kDone);
+  EXPECT_EQ(witness_->Do(ReplaceRecord{Id(1), revision, "unknown", owner}).verdict,
+            StoreAnswer::Verdict::kDone);
 }
 
 TEST_F(EtcdRequestStoreTest, KeepsFleetsSeparate) {

@@ -101,7 +101,8 @@ std::vector<std::string> Expirer::FindExpired(GetHorizon get_horizon) {
   for (; !due_.empty() && removed_bytes_ < bytes_max && table_->read_bytes() < read_bytes_end;
        due_.pop_front()) {
     ExpiryKey& entry = due_.front();
-    // Check the entry again: an earlier group may have queued it, and the horizon or this node's role may have changed since then.
+    // Check the entry again: an earlier group may have queued it, and the horizon or this node's role may
+    // have changed since then.
     if (entry.expires_unix_ms > horizon.unix_ms || !ExpiresFor(entry.node_id)) {
       search->Note(entry.node_id, entry.expires_unix_ms);
     } else if (MayRemove(entry, horizon.stable, value_bytes_max)) {

@@ -146,7 +146,8 @@ struct DataState {
   // store only if that store covers this vector.
   VersionVector client_writes;
   Dictionary dictionary;
-  // Initial sync: the node's data is incomplete, because the node is new, has lost its disk or is receiving a full Sync.
+  // Initial sync: the node's data is incomplete, because the node is new, has lost its disk or is receiving a
+  // full Sync.
   bool filling = false;
 
   // The hash of all stored versions.
