@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "clients/cpp/outcome.h"
@@ -17,6 +18,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 
 namespace lamppost::client {
 namespace {
@@ -32,6 +34,16 @@ constexpr std::chrono::milliseconds kLockRetryPause{200};
 // A pair without a witness may refuse the retries of a renewal until its other node returns, but it accepts
 // the next renewal. Also limits a release that will probably fail.
 constexpr int64_t kLockCallTimeoutMs = 5000;
+// How long a free lock waits for the waiter that has reserved it, which may be dead.
+constexpr int64_t kReservationMs = 1000;
+
+// The longest names leave no room for the prefix, so only their beginning is used.
+std::string ReservationKey(absl::string_view name) {
+  constexpr size_t kNameBytesMax = 16'000;
+  absl::string_view head = name.substr(0, kNameBytesMax);
+  while (head.size() < name.size() && !IsUtf8(head)) head.remove_suffix(1);
+  return absl::StrCat("lamppost/next/", head);
+}
 
 std::string NewLockValue(const LockOptions& options) {
   char host[HOST_NAME_MAX + 1] = {};
@@ -64,27 +76,31 @@ absl::Status NotExact(absl::string_view why) {
 
 }  // namespace
 
-// Follows the key of a lock that is taken. It remembers what it has seen from one try to the next.
+// The tries and waits of one Acquire. It remembers what it has seen from one try to the next.
 class Lock::Waiter {
  public:
-  explicit Waiter(Lock* lock) : lock_(lock) {}
+  explicit Waiter(Lock* lock) : lock_(lock), reservation_key_(ReservationKey(lock->name_)) {}
 
-  // Call it after a try has failed. Blocks until the next try can succeed, and returns its condition.
-  absl::StatusOr<v1::Condition> AwaitChance() {
-    while (true) {
-      v1::GetRequest request;
-      request.set_key(lock_->name_);
-      const Result<v1::GetResponse> got = lock_->client_->GetPage(request);
-      if (got.ok()) Note(got.response.found(), got.response);
-      const absl::Status interruption = got.ok() ? Watch(got.response.session()) : got.status;
-      if (interruption.ok()) return *std::exchange(decision_, std::nullopt);
-      const std::string reason = ErrorReason(interruption);
-      const bool needs_new_session = reason == reasons::kWatchTooOld || reason == reasons::kSessionLost;
-      if (!(got.ok() && needs_new_session) && !lock_->PauseToRetry(interruption)) return interruption;
+  absl::Status Run() {
+    absl::Status status = Try(IfAbsent());
+    while (IsFailedCondition(status)) {
+      const absl::StatusOr<v1::Condition> condition = AwaitTurn();
+      status = condition.ok() ? Try(*condition) : condition.status();
     }
+    if (!status.ok() && may_have_reserved_) {
+      CallOptions call{kReservationMs};
+      call.condition = IfValue(TextValue(absl::StrCat(*ticket_)));
+      lock_->client_->Delete(reservation_key_, call);
+    }
+    return status;
   }
 
  private:
+  struct Reservation {
+    clock::v1::Timestamp version;
+    bool is_own = false;
+  };
+
   // The parts of a lock's value that a waiter needs.
   struct Holder {
     int64_t ttl_ms = 0;
@@ -107,21 +123,85 @@ class Lock::Waiter {
     return Holder{static_cast<int64_t>(ttl_ms), json["holder"]};
   }
 
+  // A takeover ignores the reservation, whose owner may have died with the holder.
+  absl::Status Try(const v1::Condition& condition) {
+    v1::WriteOperation deletion;
+    deletion.mutable_delete_()->set_key(reservation_key_);
+    if (condition.has_version()) return lock_->Take(condition, deletion);
+    if (!reservation_) return lock_->Take(condition, OnlyIf(reservation_key_, IfAbsent()));
+    *deletion.mutable_delete_()->mutable_condition() = IfVersion(reservation_->version);
+    return lock_->Take(condition, deletion);
+  }
+
+  // Blocks until the next try can succeed, and returns its condition. Reads both keys again whenever the lock
+  // changes hands, because that usually frees the reservation.
+  absl::StatusOr<v1::Condition> AwaitTurn() {
+    while (true) {
+      const Result<v1::GetResponse> got = Read(lock_->name_);
+      absl::Status status = got.status;
+      if (status.ok()) {
+        Note(got.response.found(), got.response);
+        has_changed_hands_ = false;
+        if (!ticket_) ticket_ = got.response.clock().counter();
+        status = Reserve();
+      }
+      if (status.ok()) {
+        if (!version_ && !IsReservedByOther()) may_give_up_ = true;  // The key has changed since the try.
+        status = Watch(got.response.session());
+        if (decision_) return *std::exchange(decision_, std::nullopt);
+        const std::string reason = ErrorReason(status);
+        if (status.ok() || reason == reasons::kWatchTooOld || reason == reasons::kSessionLost) continue;
+      }
+      if (!lock_->PauseToRetry(status)) return status;
+    }
+  }
+
+  Result<v1::GetResponse> Read(const std::string& key) {
+    v1::GetRequest request;
+    request.set_key(key);
+    return lock_->client_->GetPage(request);
+  }
+
+  // Reads the reservation, and replaces it unless it belongs to an older waiter. The Put has no condition,
+  // because a distant waiter would lose that race, too. If the Put overwrites an older ticket, the owner of
+  // that ticket reserves again. If the Put fails, this waiter only loses its turn.
+  absl::Status Reserve() {
+    const Result<v1::GetResponse> got = Read(reservation_key_);
+    if (!got.ok()) return got.status;
+    const std::optional<Reservation> previous = std::exchange(reservation_, std::nullopt);
+    uint64_t ticket = 0;
+    const bool has_ticket = absl::SimpleAtoi(got.response.value().text(), &ticket);
+    if (got.response.found()) reservation_ = {got.response.version(), has_ticket && ticket == *ticket_};
+    if ((!has_ticket || ticket > *ticket_) && lock_->NowMs() < lock_->give_up_ms_) {
+      may_have_reserved_ = true;
+      const auto put = lock_->client_->Put(reservation_key_, TextValue(absl::StrCat(*ticket_)));
+      if (put.ok()) reservation_ = {put.response.version(), true};
+    }
+    if (reservation_ && !(previous && FromProto(previous->version) == FromProto(reservation_->version)))
+      reserved_ms_ = lock_->NowMs();
+    return absl::OkStatus();
+  }
+
+  bool IsReservedByOther() const { return reservation_ && !reservation_->is_own; }
+
   // Accepts a GetResponse or a WatchEvent.
   template <typename Entry>
   void Note(bool exists, const Entry& entry) {
     std::lock_guard<std::mutex> guard(lock_->mutex_);
     if (exists && version_ && FromProto(*version_) == FromProto(entry.version())) return;
-    if (version_ || !exists) may_give_up_ = true;
+    if (!exists || entry.value().text() != value_) has_changed_hands_ = true;
+    if (version_) may_give_up_ = true;
+    if (exists || version_) received_ms_ = lock_->NowMs();
     version_ = exists ? std::optional(entry.version()) : std::nullopt;
-    received_ms_ = lock_->NowMs();
+    value_ = entry.value().text();
     if (exists) holder_ = HolderOf(entry);
     lock_->changed_.notify_all();
   }
 
-  // Sets decision_ if the wait is over, and returns whether it is. The caller holds the mutex.
+  // Sets decision_ if the wait is over. Returns whether the watch should end. The caller holds the mutex.
   bool Decide() {
     const int64_t now_ms = lock_->NowMs();
+    if (has_changed_hands_) may_give_up_ = true;
     if (lock_->state_ == State::kCancelled) {
       decision_ = AcquisitionCancelled();
     } else if (version_ && !holder_) {
@@ -133,16 +213,18 @@ class Lock::Waiter {
       decision_ = MakeError(absl::StatusCode::kAborted, reasons::kLockNotAcquired,
                             absl::StrCat("the lock '", lock_->name_, version_ ? "' is" : "' was", " held",
                                          holder_ ? " by " + holder_->text : ""));
-    } else if (!version_) {
+    } else if (!version_ && !IsReservedByOther()) {
       decision_ = IfAbsent();
-    } else if (now_ms - received_ms_ > holder_->ttl_ms) {
+    } else if (version_ ? now_ms - received_ms_ > holder_->ttl_ms
+                        : now_ms - std::max(received_ms_, reserved_ms_) > kReservationMs) {
       may_give_up_ = true;
-      decision_ = IfVersion(*version_);
+      decision_ = version_ ? IfVersion(*version_) : IfAbsent();
     }
-    return decision_.has_value();
+    return decision_.has_value() || has_changed_hands_;
   }
 
-  // Returns OK once there is a decision, or else the error that has ended the watch.
+  // Returns OK once there is a decision or the lock has changed hands, or else the error that has ended the
+  // watch.
   absl::Status Watch(const v1::Session& session) {
     std::unique_lock<std::mutex> guard(lock_->mutex_);
     if (Decide()) return absl::OkStatus();
@@ -163,15 +245,22 @@ class Lock::Waiter {
     guard.unlock();
     watcher.Stop();
     reader.join();
-    return decision_ ? absl::OkStatus() : watcher.status();
+    return decision_ || has_changed_hands_ ? absl::OkStatus() : watcher.status();
   }
 
   Lock* const lock_;
+  const std::string reservation_key_;
+  std::optional<uint64_t> ticket_;  // Set by the first read.
+  std::optional<Reservation> reservation_;
+  int64_t reserved_ms_ = 0;  // When the version of reservation_ first arrived.
+  bool may_have_reserved_ = false;
   std::optional<absl::StatusOr<v1::Condition>> decision_;
-  // The members below are guarded by the lock's mutex.
+  // During a watch, the members below are guarded by the lock's mutex.
   std::optional<clock::v1::Timestamp> version_;  // Unset: the key has no value.
-  int64_t received_ms_ = 0;                      // When version_ first arrived.
-  std::optional<Holder> holder_;                 // Of the latest value. Unset: that is no lock.
+  std::string value_;
+  int64_t received_ms_ = 0;         // When version_ last changed.
+  std::optional<Holder> holder_;    // Of the latest value. Unset: that is no lock.
+  bool has_changed_hands_ = false;  // The watch has reported a release or a new holder.
   bool may_give_up_ = false;
 };
 
@@ -188,12 +277,7 @@ absl::Status Lock::Acquire() {
   const int64_t now_ms = NowMs();
   if (options_.wait_ms) give_up_ms_ = now_ms + std::min(*options_.wait_ms, kNoDeadline - now_ms);
   absl::Status status = CheckExactness();
-  if (status.ok()) status = Take(IfAbsent());
-  Waiter waiter(this);
-  while (IsFailedCondition(status)) {
-    const absl::StatusOr<v1::Condition> condition = waiter.AwaitChance();
-    status = condition.ok() ? Take(*condition) : condition.status();
-  }
+  if (status.ok()) status = Waiter(this).Run();
   if (status.ok()) renewer_ = std::thread([this] { KeepRenewing(); });
   std::lock_guard<std::mutex> guard(mutex_);
   return state_ == State::kCancelled ? AcquisitionCancelled() : status;
@@ -203,6 +287,7 @@ absl::Status Lock::CheckExactness() {
   const Result<v1::StatusResponse> result = client_->Status();
   if (!result.ok()) return result.status;
   const v1::StatusResponse& node = result.response;
+  cluster_id_ = node.cluster_id();
   if (node.shape() == v1::SHAPE_WITNESS) return WitnessRefusal(result.node);
   if (node.shape() != v1::SHAPE_PAIR) {
     return NotExact(absl::StrCat(
@@ -218,19 +303,22 @@ absl::Status Lock::CheckExactness() {
   return absl::OkStatus();
 }
 
-absl::Status Lock::Take(const v1::Condition& condition) {
+absl::Status Lock::Take(const v1::Condition& condition, const v1::WriteOperation& on_reservation) {
   value_ = NewLockValue(options_);
   written_ms_ = NowMs();
+  v1::WriteOperation on_lock;
+  on_lock.mutable_put()->set_key(name_);
+  *on_lock.mutable_put()->mutable_value() = TextValue(value_);
+  *on_lock.mutable_put()->mutable_condition() = condition;
   CallOptions call;
-  call.condition = condition;
-  Result<v1::PutResponse> put;
+  Result<v1::WriteResponse> write;
   do {
-    put = client_->Put(name_, TextValue(value_), call);
-    if (put.outcome != Outcome::kFailed) call.request_id = put.request_id;
-  } while (PauseToRetry(put.status));
-  absl::Status status = put.ok() ? Freshen() : put.status;
+    write = client_->Write({on_lock, on_reservation}, call);
+    if (write.outcome != Outcome::kFailed) call.request_id = write.request_id;
+  } while (PauseToRetry(write.status));
+  absl::Status status = write.ok() ? Freshen() : write.status;
   if (status.ok()) {
-    token_ = put.response.version().counter();
+    token_ = write.response.version().counter();
     std::lock_guard<std::mutex> guard(mutex_);
     if (state_ == State::kAcquiring) {
       state_ = State::kHeld;

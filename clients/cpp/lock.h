@@ -10,14 +10,21 @@
 // Python client follow the same protocol:
 //
 // | step                          | call                                                                     |
-// | acquire                       | Put if absent. The counter of its version is the token.                  |
+// | acquire                       | Put if absent, unless reserved. The counter of its version is the token. |
 // | renew, every fifth of the TTL | Put the same value, if the key has this value.                           |
-// | wait                          | Watch the key.                                                           |
+// | wait                          | Reserve the next turn, unless an older waiter has. Watch the key.        |
 // | take over                     | If a version has lasted for its holder's TTL, Put if the key has it.     |
 // | release                       | Delete if the key has this value.                                        |
 //
 // The holder measures the TTL from just before it sent its latest successful write. A waiter measures the TTL
 // from when it first received the version of that write. See docs/pair/recipes.md for the limitations.
+//
+// Without a reservation, the client closest to the primary would win the race after every release. The
+// reservation is a second key, lamppost/next/NAME, with the ticket of the oldest waiter. A ticket is the
+// store's Lamport counter when the wait began. The waiter deletes its reservation as it acquires the lock, or
+// gives up. If a reserved lock stays free for a second, any waiter may take the lock and delete the
+// reservation. Reservations affect only the order of the holders; mutual exclusion depends on the lock's key
+// alone.
 #ifndef LAMPPOST_CLIENTS_CPP_LOCK_H_
 #define LAMPPOST_CLIENTS_CPP_LOCK_H_
 
@@ -71,7 +78,8 @@ class Lock {
   Lock(const Lock&) = delete;
   Lock& operator=(const Lock&) = delete;
 
-  // Blocks until this object holds the lock, and starts a thread that renews it. Call it once.
+  // Blocks until this object holds the lock, and starts a thread that renews it. Call it once. Waiters get
+  // the lock roughly in the order of their arrival.
   //
   // Errors:
   // - ABORTED (LOCK_NOT_ACQUIRED) after wait_ms.
@@ -96,13 +104,15 @@ class Lock {
   // deadline allows for a waiter whose clock runs 10% faster.
   int64_t stop_deadline_ms();
 
-  // The next three methods are valid after Acquire has succeeded.
+  // The next four methods are valid after Acquire has succeeded.
   //
   // The fencing token. It increases with each acquisition, so another system can reject requests from an
   // earlier holder.
   uint64_t token() const { return token_; }
   // The value of the key, which is unique to this acquisition.
   const std::string& value() const { return value_; }
+  // The id of the pair that has granted the lock, as in StatusResponse. Can be empty.
+  const std::string& cluster_id() const { return cluster_id_; }
   // Returns an operation that makes its Write fail with CONDITION_FAILED once the lock has been released or
   // taken over.
   v1::WriteOperation Guard() const { return OnlyIf(name_, IfValue(TextValue(value_))); }
@@ -113,8 +123,9 @@ class Lock {
 
   int64_t NowMs() const { return client_->time().NowMs(); }
   absl::Status CheckExactness();
-  // Makes one try with a new value. Removes that value again if it fails.
-  absl::Status Take(const v1::Condition& condition);
+  // Makes one try with a new value, in one batch with an operation on the reservation. Removes that value
+  // again if it fails.
+  absl::Status Take(const v1::Condition& condition, const v1::WriteOperation& on_reservation);
   // Renews a lock whose response arrived late, so that the holder starts with nearly the whole TTL.
   absl::Status Freshen();
   // Returns whether Acquire should repeat a call after this error, and pauses before it does.
@@ -129,6 +140,7 @@ class Lock {
   const std::string name_;
   const LockOptions options_;
   int64_t give_up_ms_ = kNoDeadline;  // The end of wait_ms.
+  std::string cluster_id_;
   std::string value_;
   uint64_t token_ = 0;
   std::thread renewer_;

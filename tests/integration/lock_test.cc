@@ -24,6 +24,7 @@ namespace lamppost::testing {
 namespace {
 
 constexpr int64_t kHourMs = 3'600'000;
+constexpr char kReservationKey[] = "lamppost/next/lock";
 
 // A client with its own clock.
 class Contender {
@@ -36,13 +37,14 @@ class Contender {
   client::Client* client() { return &client_; }
   client::Lock* lock() { return &lock_; }
   void Skip(int64_t ms) { time_->skipped_ms += ms; }
+  void StopClock() { time_->stopped_us = time_->steady.NowUs(); }
 
   // Runs `hook` after the first attempt of this method, before the library sees its result.
   void After(const std::string& method, std::function<void()> hook) { hooks_[method] = std::move(hook); }
-  // Returns once the contender has read the key of a lock that is taken.
+  // Returns once the contender has read the key and the reservation of a lock that it cannot take.
   void BeginToWait() {
     acquired_ = std::async(std::launch::async, [this] { return lock_.Acquire(); });
-    ASSERT_OK(WaitFor("a read of the lock", kPatience, [this] { return reads_ > 0; }));
+    ASSERT_OK(WaitFor("a read of the lock", kPatience, [this] { return reads_ >= 2; }));
   }
   bool HasResultWithin(int64_t ms) {
     return acquired_.wait_for(std::chrono::milliseconds(ms)) == std::future_status::ready;
@@ -55,11 +57,14 @@ class Contender {
 
  private:
   struct Time final : client::TimeSource {
-    int64_t NowUs() override { return steady.NowUs() + skipped_ms * 1000; }
+    int64_t NowUs() override {
+      return (stopped_us > 0 ? stopped_us.load() : steady.NowUs()) + skipped_ms * 1000;
+    }
     void SleepMs(int64_t duration_ms) override { steady.SleepMs(duration_ms); }
 
     client::SteadyTimeSource steady;
     std::atomic<int64_t> skipped_ms{0};
+    std::atomic<int64_t> stopped_us{0};
   };
 
   client::ClientOptions OptionsAt(const Node& node) {
@@ -95,6 +100,7 @@ class LibraryLockTest : public ::testing::Test {
     holder_.Skip(kHourMs / 5);
     ASSERT_OK(WaitFor("a renewal", kPatience, [&] { return Version() != before; }));
   }
+  std::string Ticket() { return store_->Get(kReservationKey).response.value().text(); }
   std::string GuardedWrite(Contender* contender) {
     client::v1::WriteOperation operation;
     operation.mutable_delete_()->set_key("data");
@@ -116,9 +122,49 @@ TEST_F(LibraryLockTest, PassesToAWaiterWithAHigherTokenAndEndsTheGuard) {
   EXPECT_EQ(GuardedWrite(&holder_), "");
   EXPECT_OK(holder_.lock()->Release());
   ASSERT_OK(waiter_.Result());
-  EXPECT_EQ(waiter_.reads(), 1) << "a waiter does not poll";
+  EXPECT_EQ(waiter_.reads(), 2) << "a waiter does not poll";
   EXPECT_GT(waiter_.lock()->token(), holder_.lock()->token());
   EXPECT_EQ(GuardedWrite(&holder_), "CONDITION_FAILED");
+}
+
+TEST_F(LibraryLockTest, AFastClientDoesNotPassAnOlderWaiter) {
+  ASSERT_OK(holder_.lock()->Acquire());
+  Contender fast(node_, {});
+  fast.StopClock();
+  waiter_.After("Put", [&] {  // The waiter has reserved, and is slow to notice the release.
+    EXPECT_OK(holder_.lock()->Release());
+    fast.BeginToWait();
+    EXPECT_FALSE(fast.HasResultWithin(200));
+  });
+  waiter_.BeginToWait();
+  ASSERT_OK(waiter_.Result());
+  ASSERT_OK(WaitFor("the next reservation", kPatience, [&] { return !Ticket().empty(); }));
+  EXPECT_OK(waiter_.lock()->Release());
+  EXPECT_OK(fast.Result());
+  EXPECT_EQ(Ticket(), "");
+}
+
+TEST_F(LibraryLockTest, ReplacesAYoungerReservationAndWithdrawsItsOwn) {
+  ASSERT_OK(holder_.lock()->Acquire());
+  const std::string younger(19, '9');
+  ASSERT_OK(store_->Put(kReservationKey, client::TextValue(younger)).status);
+  waiter_.BeginToWait();
+  ASSERT_OK(WaitFor("the waiter's reservation", kPatience, [&] { return Ticket() != younger; }));
+  waiter_.lock()->Cancel();
+  EXPECT_EQ(ErrorReason(waiter_.Result()), "INTERRUPTED");
+  EXPECT_EQ(Ticket(), "");
+}
+
+TEST_F(LibraryLockTest, EvenAnImpatientWaiterRemovesTheReservationOfADeadOne) {
+  ASSERT_OK(store_->Put(kReservationKey, client::TextValue("1")).status);
+  EXPECT_OK(impatient_.lock()->Acquire());
+  EXPECT_EQ(Ticket(), "");
+}
+
+TEST_F(LibraryLockTest, TheLongestKeyCanBeALock) {
+  std::string name = "a";
+  while (name.size() < 16'383) name += "ä";
+  EXPECT_OK(client::Lock(store_, name + "a").Acquire());
 }
 
 TEST_F(LibraryLockTest, AWaiterTakesOverOnlyAfterTheHoldersTtl) {
@@ -162,14 +208,14 @@ TEST_F(LibraryLockTest, IsLostAfterASuspensionAlthoughNoWaiterHasTakenIt) {
 }
 
 TEST_F(LibraryLockTest, RenewsAnAcquisitionWhoseAnswerComesLate) {
-  holder_.After("Put", [this] { holder_.Skip(kHourMs); });
+  holder_.After("Write", [this] { holder_.Skip(kHourMs); });
   ASSERT_OK(holder_.lock()->Acquire());
   EXPECT_TRUE(holder_.lock()->held());
   EXPECT_GT(Version(), holder_.lock()->token());
 }
 
 TEST_F(LibraryLockTest, ReleasesAnAbandonedAcquisition) {
-  holder_.After("Put", [this] { holder_.lock()->Cancel(); });
+  holder_.After("Write", [this] { holder_.lock()->Cancel(); });
   EXPECT_EQ(ErrorReason(holder_.lock()->Acquire()), "INTERRUPTED");
   EXPECT_FALSE(store_->Get("lock").response.found());
 }
@@ -184,7 +230,7 @@ TEST_F(LibraryLockTest, AWaiterOutlastsAWatchThatIsTooOld) {
   });
   waiter_.BeginToWait();
   EXPECT_OK(waiter_.Result());
-  EXPECT_EQ(waiter_.reads(), 2);
+  EXPECT_EQ(waiter_.reads(), 4);
 }
 
 TEST_F(LibraryLockTest, NeverTakesAKeyThatIsNoLock) {

@@ -383,7 +383,8 @@ class Client:
         holder: Optional[str] = None,
     ) -> Lock:
         """Acquires the lock stored in the key `name`, which `lamppost lock` can also take. Use the result in a with
-        statement; see lamppost.Lock. The lock is neither fair nor reentrant, and requires the read and write roles.
+        statement; see lamppost.Lock. Waiters get the lock roughly in the order of their arrival. The lock is not
+        reentrant, and requires the read and write roles.
 
         ttl_s: how long waiters wait for a holder that has stopped renewing; at least 1. The default is longer than a
         failover takes.

@@ -3,15 +3,21 @@
 A lock is one key without an expiry. Its value names one acquisition, and stays the same until the release.
 
     step           call
-    acquire        Put if absent. The counter of its version is the token.
+    acquire        Put if absent, unless the lock is reserved. The counter of its version is the token.
     renew          Put the same value, if the key has this value.
-    wait           Watch the key.
+    wait           Reserve the next turn, unless an older waiter has. Watch the key.
     take over      If one version has lasted for its holder's TTL, Put if the key still has this version.
     guarded write  A Write that also checks that the key has this value.
     release        Delete if the key has this value.
 
 No wall clock is involved. The holder counts from before the first attempt of its latest successful write, and a waiter
 from when it first received that version. So the holder always starts to count first.
+
+Without a reservation, the client closest to the primary would win the race after every release. The reservation is a
+second key, lamppost/next/NAME, with the ticket of the oldest waiter. A ticket is the store's Lamport counter when the
+wait began. The waiter deletes its reservation as it acquires the lock, or gives up. If a reserved lock stays free for a
+second, any waiter may take the lock and delete the reservation. Reservations affect only the order of the holders;
+mutual exclusion depends on the lock's key alone.
 """
 
 import contextlib
@@ -46,6 +52,8 @@ _RENEWAL_TIMEOUT_S = 5.0  # Then a new renewal starts. A pair without a witness 
 _RETRY_PAUSE_S = 0.1
 _CLOCK_CHECK_INTERVAL_S = 0.1  # Python's timeouts do not count a suspension of the machine.
 _WATCH_DURATION_MAX_S = 3600.0
+_RESERVATION_S = 1.0  # How long a free lock waits for the waiter that has reserved it, which may be dead.
+_RESERVED_NAME_BYTES_MAX = 16_000  # The longest names leave no room for the prefix of a reservation's key.
 
 _REPLACED = "its key was deleted, or has another value"
 
@@ -100,15 +108,17 @@ class _Claim(NamedTuple):
     name: str
     value: str
 
-    def put(self, condition: kv.Condition, request_id: str = "", timeout_s: Optional[float] = None) -> int:
-        """Returns the counter of the new version."""
-        request = kv.PutRequest(key=self.name, value={"text": self.value}, condition=condition, request_id=request_id)
-        return self.connection.call_method(KV_METHODS["Put"], Kind.ONCE, request, timeout_s=timeout_s).version.counter
+    def take(self, condition: kv.Condition, on_reservation: kv.WriteOperation, request_id: str) -> int:
+        """Writes the value in one batch with an operation on the reservation. Returns the token."""
+        on_lock = kv.WriteOperation(put={"key": self.name, "value": {"text": self.value}, "condition": condition})
+        request = kv.WriteRequest(operations=[on_lock, on_reservation], request_id=request_id)
+        return self.connection.call_method(KV_METHODS["Write"], Kind.ONCE, request).version.counter
 
     def renew(self) -> float:
         """Returns the time from which the holder counts."""
         started_at = _now()
-        self.put(kv.Condition(value={"text": self.value}), timeout_s=_RENEWAL_TIMEOUT_S)
+        request = kv.PutRequest(key=self.name, value={"text": self.value}, condition={"value": {"text": self.value}})
+        self.connection.call_method(KV_METHODS["Put"], Kind.ONCE, request, timeout_s=_RENEWAL_TIMEOUT_S)
         return started_at
 
     def release(self) -> bool:
@@ -300,8 +310,53 @@ class _Sighting(NamedTuple):
     """A version of another holder's lock."""
 
     version: Any
+    value: str
     holder: str
     take_over_at: float
+
+
+class _Reservation:
+    """The key that names the next holder of a lock, as one waiter has last seen it. Not thread-safe."""
+
+    def __init__(self, connection: Connection, name: str) -> None:
+        self.key = "lamppost/next/" + name.encode()[:_RESERVED_NAME_BYTES_MAX].decode(errors="ignore")
+        self.ticket: Optional[int] = None  # Of this waiter.
+        self.is_of_other = False
+        self.received_at = -math.inf  # When the version first arrived.
+        self._connection = connection
+        self._version: Any = None  # None: the key has no value.
+        self._may_have_written = False
+
+    def update(self, response: kv.GetResponse, may_reserve: bool) -> None:
+        """Takes a read of the key, and replaces the reservation unless it belongs to an older waiter.
+
+        The Put has no condition, because a distant waiter would lose that race, too. If the Put overwrites an older
+        ticket, the owner of that ticket reserves again. If the Put fails, this waiter only loses its turn.
+        """
+        version = response.version if response.found else None
+        ticket = int(response.value.text) if re.fullmatch("[0-9]{1,20}", response.value.text) else math.inf
+        if may_reserve and ticket > self.ticket:
+            self._may_have_written = True
+            request = kv.PutRequest(key=self.key, value={"text": str(self.ticket)})
+            with contextlib.suppress(Error):
+                version = self._connection.call_method(KV_METHODS["Put"], Kind.WRITE, request).version
+                ticket = self.ticket
+        if version != self._version:
+            self._version, self.received_at = version, _now()
+        self.is_of_other = version is not None and ticket != self.ticket
+
+    def removal(self) -> kv.WriteOperation:
+        """Returns an operation that leaves no reservation, and fails if the reservation has changed."""
+        if self._version is None:
+            return kv.WriteOperation(check={"key": self.key, "condition": {"exists": False}})
+        return kv.WriteOperation(delete={"key": self.key, "condition": {"version": self._version}})
+
+    def withdraw(self) -> None:
+        """Deletes this waiter's reservation, if the store responds quickly."""
+        if self._may_have_written:
+            request = kv.DeleteRequest(key=self.key, condition={"value": {"text": str(self.ticket)}})
+            with contextlib.suppress(Error):
+                self._connection.call_method(KV_METHODS["Delete"], Kind.ONCE, request, timeout_s=_RESERVATION_S)
 
 
 class _Waiter:
@@ -313,25 +368,34 @@ class _Waiter:
         self._record = record
         self._until = _now() + wait_s
         self._seen: Optional[_Sighting] = None  # None while the lock is free, as far as this waiter knows.
-        # The key has changed, or a takeover has failed. Before that, short waits would never replace a dead holder.
+        self._released_at = -math.inf  # When this waiter has last seen a holder go.
+        self._reservation = _Reservation(connection, name)
+        # The key has changed, or a takeover has failed. Before that, short waits would never replace a dead holder, or
+        # remove the reservation of a dead waiter.
         self._may_give_up = False
 
     def run(self) -> Lock:
-        while True:
-            lock = self._try()
-            if lock is not None:
-                return lock
-            self._may_give_up |= self._seen is not None
-            self._await_turn()
+        try:
+            while (lock := self._try()) is None:
+                self._await_turn()
+                self._may_give_up = True
+            return lock
+        except BaseException:  # Includes KeyboardInterrupt.
+            self._reservation.withdraw()
+            raise
 
     def _try(self) -> Optional[Lock]:
         """Acquires the lock, or takes it over. Each try has a value of its own, so that a lost one never returns."""
         claim = _Claim(self._connection, self._name, self._record.to_new_value())
-        condition = kv.Condition(exists=False) if self._seen is None else kv.Condition(version=self._seen.version)
+        if self._seen is None:
+            condition, on_reservation = kv.Condition(exists=False), self._reservation.removal()
+        else:  # A takeover ignores the reservation, whose owner may have died with the holder.
+            condition = kv.Condition(version=self._seen.version)
+            on_reservation = kv.WriteOperation(delete={"key": self._reservation.key})
         ttl_s, renewed_at = self._record.ttl_s, _now()
         token = lock = None
         try:
-            token = self._persist(lambda request_id: claim.put(condition, request_id))
+            token = self._persist(lambda request_id: claim.take(condition, on_reservation, request_id))
             if _now() >= renewed_at + _RENEW_AFTER_TTLS * ttl_s:  # The answer is late, so the lock may be gone by now.
                 renewed_at = self._persist(lambda _: claim.renew())
             lock = Lock(claim, token, ttl_s, renewed_at)
@@ -368,7 +432,8 @@ class _Waiter:
         return isinstance(error.__cause__, Failure) and error.__cause__.is_temporary and not self._connection.is_closed
 
     def _await_turn(self) -> None:
-        """Returns when the lock is free, or due for a takeover. Raises LockNotAcquired if the waiter gives up first."""
+        """Returns when the lock is free for this waiter, or due for a takeover. Raises LockNotAcquired if the waiter
+        gives up first."""
         request = self._read()
         while True:
             if self._may_give_up and _now() >= self._until:
@@ -377,41 +442,60 @@ class _Waiter:
             if _now() >= self._wake_at():
                 return
             try:
-                self._follow(request)
+                must_read = self._follow(request) and _now() < self._wake_at()
             except Error as error:
-                if error.reason in ("WATCH_TOO_OLD", "SESSION_LOST"):
-                    request = self._read()
-                elif self._may_pass(error):
+                must_read = error.reason in ("WATCH_TOO_OLD", "SESSION_LOST")
+                if not must_read:
+                    if not self._may_pass(error):
+                        raise
                     time.sleep(max(0.0, min(_RETRY_PAUSE_S + error.__cause__.delay_s, self._wake_at() - _now())))
-                else:
-                    raise
+            if must_read:
+                request = self._read()
 
     def _wake_at(self) -> float:
-        if self._seen is None:
-            return -math.inf
-        return min(self._seen.take_over_at, self._until if self._may_give_up else math.inf)
+        if self._seen is not None:
+            turn_at = self._seen.take_over_at
+        elif self._reservation.is_of_other:
+            turn_at = max(self._released_at, self._reservation.received_at) + _RESERVATION_S
+        else:
+            turn_at = -math.inf
+        return min(turn_at, self._until if self._may_give_up else math.inf)
+
+    def _get(self, key: str) -> kv.GetResponse:
+        request = kv.GetRequest(key=key)
+        return self._persist(lambda _: self._connection.call_method(KV_METHODS["Get"], Kind.READ, request))
 
     def _read(self) -> kv.WatchRequest:
-        """Reads the key, and returns the request that watches it from then on."""
-        get = lambda _: self._connection.call_method(KV_METHODS["Get"], Kind.READ, kv.GetRequest(key=self._name))
-        response = self._persist(get)
+        """Reads the key and reserves the next turn. Returns the request that watches the key from then on."""
+        response = self._get(self._name)
         self._note(response if response.found else None)
+        if self._reservation.ticket is None:
+            self._reservation.ticket = response.clock.counter
+        self._reservation.update(self._get(self._reservation.key), may_reserve=_now() < self._until)
+        self._may_give_up |= self._seen is None and not self._reservation.is_of_other  # It has changed since the try.
         return kv.WatchRequest(key=self._name, session=response.session)
 
-    def _follow(self, request: kv.WatchRequest) -> None:
-        """Watches the key until the current wake-up time, or until a change brings that time forward."""
+    def _follow(self, request: kv.WatchRequest) -> bool:
+        """Watches the key until the current wake-up time, or until a change brings that time forward. Also ends, and
+        returns True, when the lock changes hands, because that usually frees the reservation."""
         until = min(self._wake_at(), _now() + _WATCH_DURATION_MAX_S)
+        value = None if self._seen is None else self._seen.value
         with contextlib.closing(Watch(self._connection, request, until - _now()).messages()) as messages:
             for message in messages:
                 for event in message.events:
                     self._note(None if event.deleted else event)
+                if any(event.deleted or event.value.text != value for event in message.events):
+                    self._may_give_up = True
+                    return True
                 if self._wake_at() < until or self._wake_at() <= _now():
-                    return
+                    break
+        return False
 
     def _note(self, entry: Any) -> None:
         """entry: a GetResponse or a WatchEvent; None if the key has no value."""
         if entry is None:
-            self._seen, self._may_give_up = None, True
+            if self._seen is not None:
+                self._seen, self._released_at, self._may_give_up = None, _now(), True
             return
         if self._seen is not None and self._seen.version == entry.version:
             return
@@ -421,4 +505,4 @@ class _Waiter:
             message = f"the key {self._name!r} {problem}; choose another name, or delete the key"
             raise NotDone(message, "NOT_A_LOCK", key=self._name)
         self._may_give_up |= self._seen is not None
-        self._seen = _Sighting(entry.version, record.holder, _now() + record.ttl_s)
+        self._seen = _Sighting(entry.version, entry.value.text, record.holder, _now() + record.ttl_s)

@@ -5,6 +5,7 @@ import contextlib
 import json
 import multiprocessing
 import os
+import signal
 import subprocess
 import time
 import unittest
@@ -30,6 +31,7 @@ class LockTest(SharedPairTest):
     def setUp(self):
         self.pool = self.enterContext(concurrent.futures.ThreadPoolExecutor(4))  # Ends after the clients have closed.
         super().setUp()
+        self.reservation = "lamppost/next/" + self.key
         self.skipped_s = 0
         self.enterContext(mock.patch("lamppost._lock._now", lambda: time.monotonic() + self.skipped_s))
 
@@ -47,15 +49,15 @@ class LockTest(SharedPairTest):
         return future
 
     @contextlib.contextmanager
-    def after_the_first_put(self, action):
+    def after_the_first_write(self, action):
         """Calls the action when the answer has arrived, but the lock does not have it yet. Yields all calls so far."""
         calls, call_method = [], Connection.call_method
 
         def call(connection, method, kind, request, *arguments, **options):
-            is_first_put = method.name == "Put" and "Put" not in dict(calls)
+            is_first_write = method.name == "Write" and "Write" not in dict(calls)
             calls.append((method.name, request))
             response = call_method(connection, method, kind, request, *arguments, **options)
-            if is_first_put:
+            if is_first_write:
                 action(request)
             return response
 
@@ -105,6 +107,54 @@ class LockTest(SharedPairTest):
 
         list(self.pool.map(work, range(12), timeout=TIMEOUT_S))
         self.assertEqual((self.client.get(self.key + "/n"), tokens), ("12", sorted(set(tokens))))
+
+    def test_waiters_get_the_lock_in_the_order_of_their_arrival(self):
+        self.enterContext(mock.patch("lamppost._lock._now", return_value=0))  # No reservation runs out.
+        lock = self.lock()
+        oldest = self.start_waiter()
+        ticket = self.client.get(self.reservation)
+        youngest = self.start_waiter()
+        self.assertEqual(self.client.get(self.reservation), ticket)
+        lock.release()
+        with oldest.result(TIMEOUT_S):
+            self.assertGreater(int(wait_for("a reservation", lambda: self.client.get(self.reservation))), int(ticket))
+        youngest.result(TIMEOUT_S).release()
+        self.assertIsNone(self.client.get(self.reservation))
+
+    def test_does_not_pass_a_slow_command_that_has_waited_longer(self):
+        self.enterContext(mock.patch("lamppost._lock._now", return_value=0))
+        with self.lock():
+            command = self.enterContext(subprocess.Popen(
+                [PROGRAMS.cli, "--node", self.replica.address, "--timeout", f"{TIMEOUT_S}s", "lock", self.key, "--",
+                 "printenv", "LAMPPOST_LOCK_TOKEN"], stdout=subprocess.PIPE))
+            self.addCleanup(command.kill)
+            wait_for("the command's reservation", lambda: self.client.get(self.reservation))
+            command.send_signal(signal.SIGSTOP)
+        again = self.start_waiter()
+        command.send_signal(signal.SIGCONT)
+        with again.result(TIMEOUT_S) as lock:
+            self.assertLess(int(command.communicate(timeout=TIMEOUT_S)[0]), lock.token)
+
+    def test_replaces_a_younger_reservation_and_withdraws_its_own(self):
+        self.enterContext(mock.patch("lamppost._lock._RESERVATION_S", TIMEOUT_S))
+        self.client.write({self.key: value_of_other(TTL_S * 1000), self.reservation: "9" * 19})
+        waiter = self.start_waiter(wait_s=TTL_S / 2)
+        self.assertNotEqual(self.client.get(self.reservation), "9" * 19)
+        self.skipped_s = TTL_S / 2
+        self.client.put(self.key, value_of_other(TTL_S * 1000))
+        self.assertRaises(lamppost.LockNotAcquired, waiter.result, TIMEOUT_S)
+        self.assertIsNone(self.client.get(self.reservation))
+
+    def test_removes_the_reservation_of_a_dead_waiter_even_without_a_wait(self):
+        for value in "1", {"not": "a ticket"}:
+            self.client.put(self.reservation, value)
+            began = time.monotonic()
+            self.lock(wait_s=0).release()
+            self.assertGreaterEqual(time.monotonic() - began, 1)
+            self.assertIsNone(self.client.get(self.reservation))
+
+    def test_the_longest_key_can_be_a_lock(self):
+        self.client.lock("a" + "ä" * 8191 + "a").release()
 
     def test_a_loss_is_never_silent(self):
         def renew(lock):
@@ -161,7 +211,7 @@ class LockTest(SharedPairTest):
         other = self.connect(self.replica)
         other.put(self.key, value_of_other(TTL_S * 1000))
         waiter = self.start_waiter()
-        with self.after_the_first_put(lambda _: None) as calls:
+        with self.after_the_first_write(lambda _: None) as calls:
             self.skipped_s = 0.9 * TTL_S
             other.write({self.key: value_of_other(TTL_S * 1000)})
             time.sleep(1.2)  # A message of the watch without events arrives meanwhile.
@@ -189,16 +239,16 @@ class LockTest(SharedPairTest):
         def delay(_):
             self.skipped_s += TTL_S / 2
 
-        with self.after_the_first_put(delay), self.lock() as lock:
+        with self.after_the_first_write(delay), self.lock() as lock:
             self.assertGreater(self.version().counter, lock.token)
 
         def delay_and_take_over(request):
             delay(request)
             self.client.put(self.key, value_of_other(1))
 
-        with self.after_the_first_put(delay_and_take_over) as calls, self.lock() as lock:
+        with self.after_the_first_write(delay_and_take_over) as calls, self.lock() as lock:
             self.assertEqual(self.client.get(self.key), lock.value)
-            self.assertNotEqual(calls[1][1].value.text, lock.value)
+            self.assertNotEqual(calls[1][1].operations[0].put.value.text, lock.value)
 
     def test_repeats_an_unknown_acquisition_with_its_request_id_or_releases_it(self):
         def lose_answer(request):
@@ -207,10 +257,10 @@ class LockTest(SharedPairTest):
         def interrupt(_):
             raise KeyboardInterrupt
 
-        with self.after_the_first_put(lose_answer) as calls, self.lock():
-            self.assertEqual([name for name, _ in calls], ["Status", "Put", "Put"])
+        with self.after_the_first_write(lose_answer) as calls, self.lock():
+            self.assertEqual([name for name, _ in calls], ["Status", "Write", "Write"])
         for action, error in [(lose_answer, lamppost.NotDone), (interrupt, KeyboardInterrupt)]:
-            with self.after_the_first_put(action), self.assertRaises(error):
+            with self.after_the_first_write(action), self.assertRaises(error):
                 self.lock(wait_s=0)
             self.assertIsNone(self.client.get(self.key))
 
