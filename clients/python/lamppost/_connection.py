@@ -149,7 +149,9 @@ class _Operation:
         deciding: Optional[Failure] = None
         for attempts in itertools.count(1):
             try:
-                return self._attempt(server)
+                # A function can run for hours, so forks cannot wait for it.
+                with contextlib.nullcontext() if self._kind == Kind.FUNCTION else GUARD.attempting():
+                    return self._attempt(server)
             except Failure as caught:
                 failure = caught
             _log.info("attempt %d at %s: %s", attempts, server.address.text, failure)

@@ -3,17 +3,22 @@
 In many releases of grpcio, a fork during a call makes the child hang and can crash the parent. So all links are closed
 before a fork, and the fork waits until their threads have left gRPC. Operations then continue on new links, as they do
 after any broken connection.
+
+A process that forks more often than an attempt takes would never complete an operation, such as the renewal of a lock.
+So a fork first waits for the attempts that began before it. An attempt that begins later can be interrupted, but the
+next fork waits for its retry.
 """
 
 import contextlib
 import os
 import threading
 import weakref
-from typing import Any, Iterator, Optional
+from typing import Any, Iterator, Optional, Set
 
 import grpc
 
 _WAIT_MAX_S = 2.0  # Only a name lookup can take this long, because closing a link does not end it.
+_ATTEMPT_WAIT_MAX_S = 5.0  # Long enough for an attempt at a hung server to time out, so that its retry goes elsewhere.
 
 
 class ForkGuard:
@@ -24,6 +29,7 @@ class ForkGuard:
         # It is reentrant. Never wait for I/O while holding it.
         self.lock = threading.Condition()
         self._links: "weakref.WeakSet[Any]" = weakref.WeakSet()
+        self._attempts: Set[object] = set()
         self._busy_threads = 0
         self._pending_forks = 0
         # A channel that never connects. Without it, closing the last link would shut gRPC down in the background, and a
@@ -43,6 +49,20 @@ class ForkGuard:
             # With GRPC_ENABLE_FORK_SUPPORT, gRPC's first channel registers a hook that pauses the threads which close
             # needs. A hook that is registered later runs earlier.
             os.register_at_fork(before=self._prepare, after_in_parent=self._resume, after_in_child=self._resume_child)
+            os.register_at_fork(before=self._await_attempts)
+
+    @contextlib.contextmanager
+    def attempting(self) -> Iterator[None]:
+        """Encloses an attempt with a short timeout. Forks that begin meanwhile wait for its end."""
+        attempt = object()
+        try:
+            with self.lock:
+                self._attempts.add(attempt)
+            yield
+        finally:
+            with self.lock:
+                self._attempts.discard(attempt)
+                self.lock.notify_all()
 
     @contextlib.contextmanager
     def delaying_forks(self) -> Iterator[None]:
@@ -55,6 +75,11 @@ class ForkGuard:
             with self.lock:
                 self._busy_threads -= 1
                 self.lock.notify_all()
+
+    def _await_attempts(self) -> None:
+        with self.lock:
+            earlier = set(self._attempts)
+            self.lock.wait_for(lambda: earlier.isdisjoint(self._attempts), _ATTEMPT_WAIT_MAX_S)
 
     def _prepare(self) -> None:
         with self.lock:
@@ -72,6 +97,7 @@ class ForkGuard:
 
     def _resume_child(self) -> None:
         self._busy_threads = self._pending_forks = 0  # The other threads do not exist here.
+        self._attempts.clear()
         self.lock.release()
 
 

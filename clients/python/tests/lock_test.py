@@ -14,6 +14,7 @@ from unittest import mock
 import lamppost
 from lamppost._connection import Connection
 from lamppost._failure import Code, Failure
+from lamppost._link import Link
 from lamppost._watch import Watch
 from servers import ServerTest, SharedPairTest, pair
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, reserve_port, wait_for
@@ -278,12 +279,19 @@ class LockTest(SharedPairTest):
         self.client.put(self.key, "data")
         self.assertEqual(waiter.exception(TIMEOUT_S).reason, "NOT_A_LOCK")
 
-    def test_stays_with_the_parent_after_a_fork(self):
+    def run_in_new_process(self, function):
+        """The process has no gRPC objects of other tests."""
         context = multiprocessing.get_context("spawn")
-        process = context.Process(target=fork_while_holding, args=(self.primary.address, self.key), daemon=True)
+        process = context.Process(target=function, args=(self.primary.address, self.key), daemon=True)
         process.start()
         process.join(TIMEOUT_S)
         self.assertEqual(process.exitcode, 0)
+
+    def test_stays_with_the_parent_after_a_fork(self):
+        self.run_in_new_process(fork_while_holding)
+
+    def test_is_renewed_between_frequent_forks(self):
+        self.run_in_new_process(fork_until_renewed)
 
     def test_contends_with_the_command(self):
         command = [PROGRAMS.cli, "--node", self.replica.address, "--timeout", f"{TIMEOUT_S}s", "lock", self.key]
@@ -305,7 +313,6 @@ class LockTest(SharedPairTest):
 
 
 def fork_while_holding(address, key):
-    """Runs in a process of its own, which has no gRPC objects of other tests."""
     client = lamppost.Client(address, timeout_s=TIMEOUT_S)
     with client.lock(key, ttl_s=TTL_S) as lock:
         child = os.fork()
@@ -317,6 +324,20 @@ def fork_while_holding(address, key):
         assert os.waitpid(child, 0)[1] == 0
         with mock.patch("lamppost._lock._now", return_value=lamppost._lock._now() + TTL_S / 5):
             wait_for("a renewal", lambda: client.entry(key).version.counter != lock.token)
+
+
+def fork_until_renewed(address, key):
+    def call_slowly(*arguments, call=Link.call):
+        time.sleep(0.3)  # Many forks fit into one call.
+        return call(*arguments)
+
+    with lamppost.Client(address, timeout_s=TIMEOUT_S).lock(key, ttl_s=TTL_S) as lock:
+        acquired_at, due_at = lock._renewed_at, lamppost._lock._now() + TTL_S / 5
+        with mock.patch.object(Link, "call", call_slowly), mock.patch("lamppost._lock._now", return_value=due_at):
+            while lock._renewed_at == acquired_at:
+                if (child := os.fork()) == 0:
+                    os._exit(0)
+                os.waitpid(child, 0)
 
 
 class ExactnessTest(ServerTest):
