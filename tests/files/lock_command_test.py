@@ -97,6 +97,30 @@ class LockCommandTest(CommandTest):
             self.finish(holder, 0)
             self.assertEqual(self.node.cli("get", "clean"), name + "\n")
 
+    def test_a_signal_lets_the_command_finish_its_step(self):
+        for name in "HUP", "INT", "TERM", "USR1":
+            with self.subTest(name):
+                holder = self.lock(f"trap 'echo trapped' {name}; exec 3<&0; "
+                                   "env --default-signal sh -c 'echo; read line <&3' & wait; wait $!")
+                holder.stdout.readline()
+                holder.send_signal(signal.Signals["SIG" + name])
+                self.assertEqual(holder.stdout.readline(), "trapped\n")
+                self.finish(holder, 0, "\n")
+
+    def test_the_rest_of_the_group_gets_sigterm_after_the_command(self):
+        holder = self.lock("(trap 'echo stopping; exit' TERM; echo; sleep 600 & wait) & wait")
+        holder.stdout.readline()
+        holder.terminate()
+        self.assertRegex(self.finish(holder, 128 + signal.SIGTERM), "^stopping\n.*sent SIGTERM to sh")
+
+    def test_a_guard_checks_the_outer_locks(self):
+        # With this TTL, no holder notices the deletion before its release.
+        lock = lambda suffix: ["lock", self.name + suffix, "--ttl", "1h", "--"]
+        script = f"lamppost put nested 1 --guard && lamppost del {self.name} && lamppost put nested 2 --guard"
+        holder = self.start(*lock(""), CLI, *lock("/middle"), CLI, *lock("/inner"), "sh", "-c", script)
+        self.assertIn(f"the lock '{self.name}' is no longer held", self.finish(holder, LOST))
+        self.assertEqual(self.node.cli("get", "nested"), "1\n")
+
     def test_a_guard_ends_with_its_lock(self):
         script = """lamppost put job 1 --guard --ttl 1h && lamppost del job --guard --if-value 1 &&
                     echo "$LAMPPOST_LOCK_VALUE" """
@@ -268,6 +292,11 @@ class TerminalTest(CommandTest):
             self.type(line + "\n", "42\r")
             self.type("\x03", "> ")
             self.assertFalse(self.is_taken())
+
+    def test_ctrl_c_reaches_the_children_of_a_command_that_lacks_the_terminal(self):
+        script = 'trap : INT; sh -c "echo $((6 * 7)); exec sleep 600"; echo step$?'
+        self.type(f"lamppost lock {self.name} -- sh -c '{script}' </dev/null\n", "42\r")
+        self.type("\x03", f"step{128 + signal.SIGINT}")
 
     def test_ctrl_c_ends_the_wait_for_the_rest_of_the_group(self):
         with self.without_the_long_wait():

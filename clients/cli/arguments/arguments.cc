@@ -323,7 +323,7 @@ void AddConditionOptions(CLI::App* verb, Conditions offered, RawArguments* raw) 
 }
 
 void AddGuardOption(CLI::App* verb, RawArguments* raw) {
-  verb->add_flag("--guard", raw->guard, "Write only while the enclosing 'lamppost lock' holds its lock");
+  verb->add_flag("--guard", raw->guard, "Write only while each enclosing 'lamppost lock' holds its lock");
 }
 
 CLI::App* AddKeyVerb(CLI::App* app, const char* name, const char* description, RawArguments* raw) {
@@ -773,9 +773,9 @@ absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
     arguments->condition = client::IfVersion(*version);
   }
   if (raw.guard) {
-    const auto guard = GuardOfEnvironment();
-    if (!guard.ok()) return guard.status();
-    arguments->guard = *guard;
+    const auto guards = GuardsOfEnvironment();
+    if (!guards.ok()) return guards.status();
+    arguments->guards = *guards;
   }
   return arguments->verb == Verb::kMapPut ? CheckMapPutArguments(arguments->map) : absl::OkStatus();
 }

@@ -170,17 +170,17 @@ struct Arguments {
   bool lacks_sudo = false;  // The command names no node, and only root may read the defaults of this host.
   std::vector<Address> peers_of_host;  // If the command names no node: as in HostDefaults.
 
-  std::string key;                              // For commands about a single key.
-  std::string value;                            // For put; may name a file.
-  int64_t delta = 1;                            // For incr and map incr.
-  ValueKind value_kind = ValueKind::kText;      // For put, map put and conflicts resolve.
-  std::string request_id;                       // For commands that write, except load. Empty: generated.
-  std::optional<int64_t> ttl_ms;                // For put, get, incr, expire, map and set.
-  bool if_no_expiry = false;                    // For incr, expire, map and set.
-  std::optional<kv::v1::Condition> condition;   // For commands that write a single key.
-  std::optional<kv::v1::WriteOperation> guard;  // For put, del and write.
-  uint32_t replicas = 0;                        // For commands that write. 0: one.
-  std::string session_file;                     // For commands that read or write keys. Empty: no session.
+  std::string key;                             // For commands about a single key.
+  std::string value;                           // For put; may name a file.
+  int64_t delta = 1;                           // For incr and map incr.
+  ValueKind value_kind = ValueKind::kText;     // For put, map put and conflicts resolve.
+  std::string request_id;                      // For commands that write, except load. Empty: generated.
+  std::optional<int64_t> ttl_ms;               // For put, get, incr, expire, map and set.
+  bool if_no_expiry = false;                   // For incr, expire, map and set.
+  std::optional<kv::v1::Condition> condition;  // For commands that write a single key.
+  std::vector<kv::v1::WriteOperation> guards;  // For put, del and write.
+  uint32_t replicas = 0;                       // For commands that write. 0: one.
+  std::string session_file;                    // For commands that read or write keys. Empty: no session.
 
   std::string prefix;                                      // For scan, du, dump, watch and del --prefix.
   Confirmation confirmation = Confirmation::kNeeded;       // For del --prefix.

@@ -2,6 +2,8 @@
 
 #include <CLI/CLI.hpp>
 #include <cstdlib>
+#include <nlohmann/json.hpp>
+#include <set>
 
 #include "absl/strings/str_cat.h"
 #include "clients/cli/io/text_output.h"
@@ -19,8 +21,27 @@ constexpr char kLockFooter[] =
     "standard error.\n\n"
     "The environment of COMMAND contains LAMPPOST_LOCK_TOKEN, a fencing token that increases with each "
     "holder. It also contains LAMPPOST_LOCK_NAME and LAMPPOST_LOCK_VALUE, which the --guard option of put, "
-    "del and write uses.\n\n"
+    "del and write uses. Under nested locks, --guard checks all locks of the same pair.\n\n"
     "Exit codes: the exit code of COMMAND, 75 the lock was not acquired, 76 the lock was lost.";
+
+// Returns the locks that this process runs under, each as an object with the strings name, value and
+// cluster_id. The name and value variables decide: without them there is no lock, and they can name a lock
+// that the stack does not have, because a script or an older release has set them.
+nlohmann::json LockStackOfEnvironment() {
+  const char* const name = std::getenv(kLockNameVariable);
+  const char* const value = std::getenv(kLockValueVariable);
+  const char* const text = std::getenv(kLockStackVariable);
+  nlohmann::json stack = nlohmann::json::array();
+  if (name == nullptr || value == nullptr) return stack;
+  for (auto& lock : nlohmann::json::parse(text == nullptr ? "" : text, nullptr, /*allow_exceptions=*/false)) {
+    if (lock.is_object() && lock["name"].is_string() && lock["value"].is_string() &&
+        lock["cluster_id"].is_string())
+      stack.push_back(lock);
+  }
+  if (stack.empty() || stack.back()["name"] != name || stack.back()["value"] != value)
+    stack.push_back({{"name", name}, {"value", value}, {"cluster_id", ""}});
+  return stack;
+}
 
 }  // namespace
 
@@ -70,15 +91,33 @@ absl::Status CheckLockArguments(RawLockArguments* raw) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<kv::v1::WriteOperation> GuardOfEnvironment() {
-  const char* const name = std::getenv(kLockNameVariable);
-  const char* const value = std::getenv(kLockValueVariable);
-  if (name == nullptr || value == nullptr) {
+std::map<std::string, std::string> VariablesOfLock(const std::string& name, const client::Lock& lock) {
+  nlohmann::json stack = LockStackOfEnvironment();
+  stack.push_back({{"name", name}, {"value", lock.value()}, {"cluster_id", lock.cluster_id()}});
+  return {{kLockNameVariable, name},
+          {kLockValueVariable, lock.value()},
+          {kLockTokenVariable, absl::StrCat(lock.token())},
+          {kLockStackVariable,
+           stack.dump(-1, ' ', /*ensure_ascii=*/false, nlohmann::json::error_handler_t::replace)}};
+}
+
+absl::StatusOr<std::vector<kv::v1::WriteOperation>> GuardsOfEnvironment() {
+  const nlohmann::json stack = LockStackOfEnvironment();
+  if (stack.empty()) {
     return absl::InvalidArgumentError(absl::StrCat("--guard needs ", kLockNameVariable, " and ",
                                                    kLockValueVariable,
                                                    "; run the command under 'lamppost lock NAME --'"));
   }
-  return client::OnlyIf(name, client::IfValue(client::DataValue(value)));
+  const std::string innermost_id = stack.back()["cluster_id"];
+  std::vector<kv::v1::WriteOperation> guards;
+  std::set<std::string> names;  // A batch can name a key only once, so the latest acquisition is checked.
+  for (auto lock = stack.rbegin(); lock != stack.rend(); ++lock) {
+    const std::string name = lock->at("name"), value = lock->at("value"), id = lock->at("cluster_id");
+    const bool is_in_other_pair = !id.empty() && !innermost_id.empty() && id != innermost_id;
+    if (!is_in_other_pair && names.insert(name).second)
+      guards.push_back(client::OnlyIf(name, client::IfValue(client::DataValue(value))));
+  }
+  return guards;
 }
 
 }  // namespace lamppost::cli

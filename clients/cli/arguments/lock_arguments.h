@@ -2,6 +2,7 @@
 #ifndef LAMPPOST_CLIENTS_CLI_ARGUMENTS_LOCK_ARGUMENTS_H_
 #define LAMPPOST_CLIENTS_CLI_ARGUMENTS_LOCK_ARGUMENTS_H_
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -21,6 +22,8 @@ namespace lamppost::cli {
 inline constexpr char kLockNameVariable[] = "LAMPPOST_LOCK_NAME";
 inline constexpr char kLockValueVariable[] = "LAMPPOST_LOCK_VALUE";
 inline constexpr char kLockTokenVariable[] = "LAMPPOST_LOCK_TOKEN";
+// All locks that the command runs under, from the outermost to the innermost. The format is internal.
+inline constexpr char kLockStackVariable[] = "LAMPPOST_LOCK_STACK";
 
 struct LockArguments {
   std::string name;
@@ -41,8 +44,15 @@ void AddLockVerb(CLI::App* app, RawLockArguments* raw);
 // Completes raw->arguments, or returns INVALID_ARGUMENT.
 absl::Status CheckLockArguments(RawLockArguments* raw);
 
-// Returns the check of the lock that the variables name, or INVALID_ARGUMENT if they are missing.
-absl::StatusOr<kv::v1::WriteOperation> GuardOfEnvironment();
+// Returns the variables for a command that runs under `lock`, and under the locks of this process's
+// environment.
+// REQUIRES: `lock` has been acquired, and has this name.
+std::map<std::string, std::string> VariablesOfLock(const std::string& name, const client::Lock& lock);
+
+// Returns a check of each lock that this process runs under, or INVALID_ARGUMENT if there is none. A batch
+// goes to one pair, so the checks omit the locks that are known to be in another pair than the innermost
+// lock.
+absl::StatusOr<std::vector<kv::v1::WriteOperation>> GuardsOfEnvironment();
 
 }  // namespace lamppost::cli
 

@@ -56,6 +56,27 @@ TEST_F(LockArgumentsTest, AGuardNeedsItsLock) {
   Bad({"put", "x", "1", "--if-value", "0", "--if-absent"});
 }
 
+TEST_F(LockArgumentsTest, AGuardChecksEachEnclosingLockOfItsPairOnce) {
+  const auto guarded = [&](const char* stack) {
+    setenv(kLockStackVariable, stack, /*overwrite=*/1);
+    std::vector<std::string> checks;
+    for (const auto& guard : Good({"put", "x", "1", "--guard"}).guards)
+      checks.push_back(guard.check().key() + "=" + guard.check().condition().value().data());
+    return checks;
+  };
+  setenv(kLockNameVariable, "inner", /*overwrite=*/1);
+  setenv(kLockValueVariable, "4", /*overwrite=*/1);
+  EXPECT_THAT(guarded(R"([{"name":"inner","value":"0","cluster_id":"a"},
+                          {"name":"outer","value":"1","cluster_id":"a"},
+                          {"name":"elsewhere","value":"2","cluster_id":"b"},
+                          {"name":"unknown","value":"3","cluster_id":""},
+                          {"name":"inner","value":"4","cluster_id":"a"}])"),
+              ::testing::ElementsAre("inner=4", "unknown=3", "outer=1"));
+  for (const char* invalid : {"", "7", "[7,{}]"})
+    EXPECT_THAT(guarded(invalid), ::testing::ElementsAre("inner=4"));
+  for (const char* variable : {kLockNameVariable, kLockValueVariable, kLockStackVariable}) unsetenv(variable);
+}
+
 TEST(CheckLineTest, NeedsOneConditionAndABatch) {
   constexpr char kCheck[] = R"({"event":"check","key":"x","if_value":"10"})";
   EXPECT_EQ(ParseOperationLine(kCheck)->check().condition().value().text(), "10");

@@ -158,20 +158,21 @@ absl::StatusOr<std::vector<kv::v1::WriteOperation>> ReadOperationsOf(const std::
   return ReadOperations(&file);
 }
 
-// Adds the check of --guard, if given.
+// Adds the checks of --guard, if given.
 client::Result<kv::v1::WriteResponse> WriteBatch(Context* context,
                                                  std::vector<kv::v1::WriteOperation> operations) {
-  const std::optional<kv::v1::WriteOperation>& guard = context->arguments().guard;
-  if (guard)
-    operations.insert(operations.begin(), *guard);  // First, so that its failure is the reported one.
+  const std::vector<kv::v1::WriteOperation>& guards = context->arguments().guards;
+  // First, so that their failure is the reported one.
+  operations.insert(operations.begin(), guards.begin(), guards.end());
   client::CallOptions call = WriteOptions(context);
   call.condition.reset();
   auto result = context->MakeClient()->Write(std::move(operations), call);
-  if (guard && ErrorReason(result.status) == reasons::kConditionFailed &&
-      result.outcome == client::Outcome::kFailed &&
-      ErrorMetadata(result.status)["key"] == guard->check().key()) {
-    result.status = WithMessage(result.status, absl::StrCat("the lock '", guard->check().key(),
-                                                            "' is no longer held, so nothing was written"));
+  if (ErrorReason(result.status) != reasons::kConditionFailed || result.outcome != client::Outcome::kFailed)
+    return result;
+  const std::string key = ErrorMetadata(result.status)["key"];
+  if (std::ranges::any_of(guards, [&](const auto& guard) { return guard.check().key() == key; })) {
+    result.status = WithMessage(
+        result.status, absl::StrCat("the lock '", key, "' is no longer held, so nothing was written"));
   }
   return result;
 }
@@ -201,7 +202,7 @@ int RunPut(Context* context) {
   const Arguments& arguments = context->arguments();
   auto value = ReadValueArgument(arguments.value, arguments.value_kind, context->io().in);
   if (!value.ok()) return context->ReportUsage(value.status().message());
-  if (arguments.guard) {
+  if (!arguments.guards.empty()) {
     kv::v1::WriteOperation operation;
     *operation.mutable_put()->mutable_value() = *std::move(value);
     if (arguments.ttl_ms) client::SetTtl(*arguments.ttl_ms, operation.mutable_put()->mutable_ttl());
@@ -214,7 +215,7 @@ int RunPut(Context* context) {
 
 int RunDelete(Context* context) {
   const Arguments& arguments = context->arguments();
-  if (arguments.guard) {
+  if (!arguments.guards.empty()) {
     kv::v1::WriteOperation operation;
     return WriteGuarded(context, &operation, operation.mutable_delete_());
   }

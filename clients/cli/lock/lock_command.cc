@@ -89,6 +89,11 @@ class BackgroundNotices {
   std::shared_ptr<absl::Notification> last_;
 };
 
+struct ReceivedSignal {
+  int number = 0;                 // 0: none.
+  bool is_from_terminal = false;  // For a key such as Ctrl-C, a new window size or a hangup.
+};
+
 // Receives the signals that the lock command forwards. Create it before any thread that does not block them.
 class SignalQueue {
  public:
@@ -107,15 +112,17 @@ class SignalQueue {
     pthread_sigmask(SIG_BLOCK, &blocked, &blocked_before_);
   }
 
-  // Returns the next signal, or 0 after the timeout, after Wake, or if a child has changed.
-  int Next(int64_t timeout_ms) const {
+  // Returns the next signal, or none after the timeout, after Wake, or if a child has changed.
+  ReceivedSignal Next(int64_t timeout_ms) const {
     const timespec timeout = absl::ToTimespec(absl::Milliseconds(timeout_ms));
-    const int signal = sigtimedwait(&awaited_, nullptr, &timeout);
-    return signal < 0 || signal == SIGCHLD ? 0 : signal;
+    siginfo_t info = {};
+    const int signal = sigtimedwait(&awaited_, &info, &timeout);
+    if (signal < 0 || signal == SIGCHLD) return {};
+    return {signal, info.si_code == SI_KERNEL};
   }
   // As Next, for the time without a command. Returns only signals that end a process.
   int NextEnding(int64_t timeout_ms) const {
-    const int signal = Next(timeout_ms);
+    const int signal = Next(timeout_ms).number;
     if (signal == SIGTSTP) raise(SIGSTOP);
     return signal == SIGTSTP || signal == SIGWINCH ? 0 : signal;
   }
@@ -212,11 +219,9 @@ class LockCommand {
   // Returns once the command's whole group has ended.
   int RunCommand() {
     ProcessGroup group;
-    const int error = group.Start(arguments_.command,
-                                  EnvironmentWith({{kLockNameVariable, arguments_.name},
-                                                   {kLockValueVariable, lock_.value()},
-                                                   {kLockTokenVariable, absl::StrCat(lock_.token())}}),
-                                  signals_.blocked_before());
+    const int error =
+        group.Start(arguments_.command, EnvironmentWith(VariablesOfLock(arguments_.name, lock_)),
+                    signals_.blocked_before());
     if (error != 0) {
       context_->Report(MakeError(absl::StatusCode::kFailedPrecondition, reasons::kCommandFailed,
                                  absl::StrCat("cannot run ", arguments_.command[0], ": ", strerror(error))));
@@ -237,9 +242,11 @@ class LockCommand {
     int64_t exit_ms = client::kNoDeadline;
     int64_t term_ms = client::kNoDeadline;
     int64_t kill_ms = client::kNoDeadline;
-    bool has_sent_sigterm = false;  // Many programs skip their clean-up at a second one.
     bool has_reported_wait = false;
-    for (group->Update(); !group->has_ended(); group->Update()) {
+    for (ReceivedSignal signal;; signal = signals_.Next(check_interval_ms_)) {
+      group->Update();
+      if (group->has_ended()) return;
+      if (signal.number != 0) Forward(group, signal);
       const int64_t now_ms = client_->time().NowMs();
       const std::optional<int> status = group->wait_status();
       if (group->has_seen_interrupt_key() ||
@@ -261,22 +268,24 @@ class LockCommand {
       if (now_ms >= kill_ms) {
         SignalAndReport(group, SIGKILL);
       } else {
-        if (now_ms >= term_ms && !std::exchange(has_sent_sigterm, true)) SignalAndReport(group, SIGTERM);
+        // Many programs skip their clean-up at a second SIGTERM.
+        if (now_ms >= term_ms && !reported_signals_.contains(SIGTERM)) SignalAndReport(group, SIGTERM);
         group->Resume();
       }
-      const int signal = signals_.Next(check_interval_ms_);
-      if (signal != 0) Forward(group, signal);
-      if (signal == SIGTERM) has_sent_sigterm = true;
     }
   }
 
-  // Once the command has exited, its exit code cannot show that a signal has cut the remaining work short.
-  void Forward(ProcessGroup* group, int signal) {
-    if (IsInterruption(signal)) is_interrupted_ = true;
-    if (group->wait_status() && signal != SIGTSTP && signal != SIGWINCH) {
-      SignalAndReport(group, signal);
+  // A signal reaches the processes that it would reach without the lock: a terminal signals the whole job,
+  // and kill(1) only the command, which decides what happens to its children. Once the command has exited,
+  // the remaining processes get the signal. That is reported, because the exit code can no longer show it.
+  void Forward(ProcessGroup* group, ReceivedSignal signal) {
+    if (IsInterruption(signal.number)) is_interrupted_ = true;
+    if (group->wait_status() && signal.number != SIGTSTP && signal.number != SIGWINCH) {
+      SignalAndReport(group, signal.number);
+    } else if (signal.is_from_terminal) {
+      group->Signal(signal.number);
     } else {
-      group->Signal(signal);
+      group->SignalProgram(signal.number);
     }
   }
 

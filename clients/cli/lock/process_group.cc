@@ -143,6 +143,12 @@ void ProcessGroup::StartKeyListener() {
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
+void ProcessGroup::SignalProgram(int signal) {
+  if (wait_status_) return;
+  if (signal == SIGINT) has_sent_sigint_ = true;
+  kill(id_, signal);
+}
+
 void ProcessGroup::Signal(int signal) {
   if (signal == SIGTSTP && wait_status_) return;
   if (signal == SIGINT) has_sent_sigint_ = true;

@@ -41,8 +41,11 @@ class ProcessGroup {
   // SIGTSTP, and SIGINT unless it is ignored.
   int Start(std::vector<std::string> words, std::vector<std::string> environment, const sigset_t& blocked);
 
-  // Other sessions get only SIGTERM and SIGKILL. Their parents forward the rest, and do their job control.
-  // Once the program has exited, SIGTSTP is dropped, because nothing would continue the other processes.
+  // Signals only the program. Does nothing once Update has seen the program exit.
+  void SignalProgram(int signal);
+  // Signals all processes. Other sessions get only SIGTERM and SIGKILL. Their parents forward the rest, and
+  // do their job control. Once the program has exited, SIGTSTP is dropped, because nothing would continue the
+  // other processes.
   void Signal(int signal);
   // Collects the processes that have ended, and finds new groups. Call it after each SIGCHLD, and several
   // times a second. If the terminal has stopped the program, this stops the whole group and this process, and
