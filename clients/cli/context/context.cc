@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
+#include <limits>
 #include <thread>
 #include <utility>
 
@@ -94,8 +95,9 @@ client::ClientOptions Context::MakeOptions() {
   options.timeout_ms = arguments_.timeout_ms ? arguments_.timeout_ms : kCallTimeoutMs;
   options.retry.attempt_timeout_ms = arguments_.attempt_timeout_ms;
   options.retry.refusal_timeout_ms = arguments_.refusal_timeout_ms;
-  // A single command does not overload a server with retries.
+  // A single command does not overload a server with retries, so only the timeout limits them.
   options.retry.budget_tokens_max = client::kNoRetryBudget;
+  options.retry.attempts_max = std::numeric_limits<int>::max();
   options.session = session_;
   if (arguments_.verbosity == Verbosity::kEachAttempt) {
     options.observer = [this](const client::AttemptReport& report) { PrintAttempt(report); };
