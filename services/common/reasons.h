@@ -112,6 +112,7 @@ inline constexpr char kResultNotText[] = "RESULT_NOT_TEXT";
 inline constexpr char kResultOutOfRange[] = "RESULT_OUT_OF_RANGE";
 inline constexpr char kResultTooDeep[] = "RESULT_TOO_DEEP";
 inline constexpr char kResultTooLarge[] = "RESULT_TOO_LARGE";
+inline constexpr char kResultUnavailable[] = "RESULT_UNAVAILABLE";
 inline constexpr char kRoleMissing[] = "ROLE_MISSING";
 inline constexpr char kRunInterrupted[] = "RUN_INTERRUPTED";
 inline constexpr char kRunNotStarted[] = "RUN_NOT_STARTED";

@@ -130,9 +130,9 @@ absl::StatusOr<WriteResult> Proposer::WriteNow(Proposal&& proposal) {
   return result;
 }
 
-// Returns the stored result if the request id is known. The request table stores no values, so a retried
-// Expire that returns the key's value reads the key again. The client that sent the retry is allowed to see
-// that value.
+// Returns the stored result if the request id is known. The result omits whatever this node cannot reproduce;
+// see WriteResult. The request table stores no values, so a retried Expire that returns the key's value reads
+// the key again. The client that sent the retry is allowed to see that value.
 std::optional<absl::StatusOr<WriteResult>> Proposer::Replay(const RequestTag& tag, const Proposal& proposal) {
   std::optional<absl::StatusOr<WriteResult>> replayed = data_.requests()->Replay(tag, proposal.operations);
   if (!replayed || !replayed->ok()) return replayed;
@@ -141,8 +141,19 @@ std::optional<absl::StatusOr<WriteResult>> Proposer::Replay(const RequestTag& ta
   // complete result arrives at the end of that catch-up.
   if (node_.fence() != 0 && !data_.version_vector().Covers(result.version))
     return OutcomeUnknown("this node has only part of the first attempt");
+  const Timestamp& event = data_.requests()->EventOf(tag.id);
+  // Only the nodes of a pair send each other whole records. In a cluster, a node derives the record of
+  // another origin's write from the write's versions, and leaves both counts at 0.
+  result.has_counts = node_.fence() != 0 || event.origin == node_.me() || result.version.counter == 0 ||
+                      result.added != 0 || result.removed != 0;
+  if (proposal.resolution_request) {
+    result.has_more =
+        proposal.resolution_request->is_prefix &&
+        PlanResolution(proposal, ledger_, data_.table(), data_.version_vector(), group_.unix_ms).ok();
+    return replayed;
+  }
   if (proposal.operations.empty() || !result.found) return replayed;
-  if (absl::Status status = writer_.ReadForResult(proposal.operations.front(), &result); !status.ok())
+  if (absl::Status status = writer_.ReadForReplay(proposal.operations.front(), event, &result); !status.ok())
     return status;
   return replayed;
 }

@@ -290,11 +290,13 @@ TEST_F(OutcomeTest, AReplayReadsTheValueOnlyForACallerThatAsksForIt) {
   Write(kA, "login", testing::PutText("old", Expiry::After(3'600'000)));
   EXPECT_EQ(Send(kA, renew("1", "login", true)).value().value.value().bytes, "old");
   EXPECT_FALSE(Send(kA, renew("2", "absent", true)).value().found);
-  for (const char* const key : {"login", "absent"}) Put(kA, key, "new");
+  Put(kA, "absent", "new");
   const WriteResult replay = Send(kA, renew("1", "login", false)).value();
   EXPECT_TRUE(replay.replayed && replay.found && replay.version.counter == 0);
   EXPECT_FALSE(replay.value);
-  EXPECT_EQ(Send(kA, renew("1", "login", true)).value().value.value().bytes, "new");
+  EXPECT_EQ(Send(kA, renew("1", "login", true)).value().value.value().bytes, "old");
+  Put(kA, "login", "new");
+  EXPECT_FALSE(Send(kA, renew("1", "login", true)).value().value);
   EXPECT_FALSE(Send(kA, renew("2", "absent", true)).value().value);
 }
 

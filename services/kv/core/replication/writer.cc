@@ -61,6 +61,32 @@ bool MayShareEvent(const Proposal& proposal) {
   return proposal.is_undoable && !proposal.shows_version && proposal.request_id.empty();
 }
 
+// Whether the event had certainly seen the write, or is that write. A request record has no causal context,
+// so this is known only for the writes of the event's own origin. A write of another origin may be
+// concurrent, even if it has a lower timestamp.
+bool HadSeen(const Timestamp& event, const Timestamp& write) {
+  return write.origin == event.origin && write.counter <= event.counter;
+}
+
+// Whether `current` certainly has the string that an Expire with the timestamp `event` found. That is so if
+// no write has followed the Expire. It is also so if the string still comes from a Put that the Expire had
+// seen, because later writes can then have changed only the expiry. The exception is an integer, whose
+// increments a merge can drop without a trace. REQUIRES: this node has received the event.
+bool HasStringOf(const Timestamp& event, const Version& current) {
+  if (HadSeen(event, current.timestamp)) return true;
+  const Amendments state = AmendmentsOf(current);
+  return state.base_has_value && !state.increments.start && HadSeen(event, state.cutoff.base);
+}
+
+// As HasStringOf, for a collection that has `size` elements now. Every later change of an element replaces
+// the header, and so does the merge of a concurrent addition. The merge of a concurrent removal may keep the
+// header, so the collection must also still have the size that the header records. That size is exact unless
+// the header combines concurrent additions.
+bool HasElementsOf(const Timestamp& event, const Version& header, uint64_t size) {
+  const Amendments state = AmendmentsOf(header);
+  return HadSeen(event, header.timestamp) && state.additions.size() == 1 && state.size == size;
+}
+
 }  // namespace
 
 // Returns the key's version if it has a value, otherwise null.
@@ -70,17 +96,48 @@ absl::StatusOr<const Version*> Writer::FindVisible(const std::string& key) {
   return *has_value ? table_->Find(key) : nullptr;
 }
 
+// If the operation changes an expiry, puts the current expiry and the requested value into the result.
 absl::Status Writer::ReadForResult(const Operation& operation, WriteResult* result) {
   const auto* expire = operation.As<action::Expire>();
   if (expire == nullptr) return absl::OkStatus();
   const absl::StatusOr<const Version*> current = FindVisible(operation.key);
   if (!current.ok() || *current == nullptr) return current.status();
   result->expires_unix_ms = (*current)->expires_unix_ms;
-  if (!expire->returns_value) return absl::OkStatus();
-  result->value = (*current)->value;
-  if (!(*current)->IsHeader()) return absl::OkStatus();
+  return expire->returns_value ? ReadValue(operation.key, **current, result) : absl::OkStatus();
+}
+
+absl::Status Writer::ReadForReplay(const Operation& operation, const Timestamp& event, WriteResult* result) {
+  const auto* expire = operation.As<action::Expire>();
+  if (expire == nullptr) return absl::OkStatus();
+  const absl::StatusOr<const Version*> visible = FindVisible(operation.key);
+  if (!visible.ok()) return visible.status();
+  if (*visible != nullptr) result->expires_unix_ms = (*visible)->expires_unix_ms;
+  const absl::StatusOr<const Version*> found = table_->Find(operation.key);
+  if (!expire->returns_value || !found.ok() || *found == nullptr) return found.status();
+  const Version& current = **found;
+  const bool has_written = result->version.counter != 0;
+  const bool has_event = has_written ? current.Knew(event) : data_->version_vector().Covers(event);
+  if (!has_event || current.IsTombstone()) return absl::OkStatus();
+  if (!current.IsHeader()) {
+    if (!HasStringOf(event, current)) return absl::OkStatus();
+    result->expires_unix_ms = current.expires_unix_ms;  // The string may have expired since.
+    return ReadValue(operation.key, current, result);
+  }
+  // During a catch-up, elements can arrive before or after their header.
+  if (*visible == nullptr || data_->HasPartiallySynced() || !IsWithin(data_->version_vector(), current))
+    return absl::OkStatus();
+  WriteResult with_value = *result;
+  if (absl::Status status = ReadValue(operation.key, current, &with_value); !status.ok()) return status;
+  if (HasElementsOf(event, current, with_value.size)) *result = std::move(with_value);
+  return absl::OkStatus();
+}
+
+// REQUIRES: `version` is the key's current version, and is a string or a visible collection.
+absl::Status Writer::ReadValue(const std::string& key, const Version& version, WriteResult* result) {
+  result->value = version.value;
+  if (!version.IsHeader()) return absl::OkStatus();
   Transaction transaction(store_, table_, group_->unix_ms);
-  const Collection* const collection = transaction.Open(operation.key, result->value->kind);
+  const Collection* const collection = transaction.Open(key, result->value->kind);
   result->size = collection->size();
   if (HasFields(collection->kind())) {
     Collection::Page page = collection->ReadPage();

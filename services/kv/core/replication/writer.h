@@ -78,9 +78,10 @@ class Writer {
   // generator is valid until Write or EndEvent. The names contain a timestamp. If there is no open event
   // whose timestamp they can use, this function issues a new counter and stores it in `proposal->counter`.
   ListNames* ListNamesFor(Proposal* proposal, uint64_t least_counter);
-  // If the operation changes an expiry, puts the current expiry and value of its key into the result.
-  // DATA_LOSS: the version is unreadable.
-  absl::Status ReadForResult(const Operation& operation, WriteResult* result);
+  // If the operation changes an expiry, puts the current expiry of its key into the replayed result. Also
+  // adds the requested value, provided that the key certainly had the same value in the first attempt.
+  // `event` is the timestamp of that attempt. DATA_LOSS: the version is unreadable.
+  absl::Status ReadForReplay(const Operation& operation, const Timestamp& event, WriteResult* result);
 
   // Whether undoable writes are added to the undo log, so that Undoer can roll them back. Only a primary
   // turns this on.
@@ -115,6 +116,8 @@ class Writer {
   void BeginEvent(const Proposal& proposal, uint64_t least_counter);
   void Stage(const Step& step, const KeyedVersion& entry, bool is_logged);
   absl::StatusOr<const Version*> FindVisible(const std::string& key);
+  absl::Status ReadForResult(const Operation& operation, WriteResult* result);
+  absl::Status ReadValue(const std::string& key, const Version& version, WriteResult* result);
   absl::Status ExpandMaps(std::vector<Operation>* operations, WriteResult* result);
   absl::StatusOr<MapEffect> ExpandMap(Operation operation, std::vector<Operation>* expanded);
   void Complete(Step* step, const std::string& key, Increments::IsFinished may_fold, Version* version);

@@ -83,6 +83,9 @@ absl::Status CheckPublicKeys(const Proposal& proposal);
 // keys. REQUIRES: `transact` uses only the keys of `operations`.
 KeySet KeysOf(const Proposal& proposal);
 
+// A replayed result has the `version` and `found` of the first attempt. It has that attempt's `sum`, counts
+// and `value` only if the node can reproduce them, and never has different ones. Its `has_more` and
+// `expires_unix_ms` describe the current state.
 struct WriteResult {
   Timestamp version;  // Its counter is 0 if no operation had an effect, so that nothing was written.
   bool replayed = false;
@@ -94,6 +97,7 @@ struct WriteResult {
   std::optional<int64_t> sum = {};
   size_t added = 0;  // Fields that the first operation has added and removed.
   size_t removed = 0;
+  bool has_counts = true;  // False if a replay does not know `added` and `removed`.
   // If the first operation changes an expiry: the key's expiry afterwards, and its value if it was requested.
   uint64_t expires_unix_ms = 0;
   std::optional<Value> value = {};

@@ -55,6 +55,8 @@ class RequestTable {
   // (REQUEST_ID_REUSED) if the id was used for another write.
   std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag,
                                                     absl::Span<const Operation> operations) const;
+  // Returns the timestamp of the event that stored the id. REQUIRES: the id is known.
+  const Timestamp& EventOf(const std::string& id) const { return by_id_.at(id).request.version; }
 
   // Stores a new request id, and drops an old one if there are too many. If two nodes have run the same id, a
   // record with an effect replaces one without. REQUIRES: the id is not empty.

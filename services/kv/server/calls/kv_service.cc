@@ -98,6 +98,16 @@ Right RightToPut(const NodeContext& node_context, const grpc::CallbackServerCont
 
 }  // namespace
 
+// A client that does not know the reason judges it by its code. After UNKNOWN, such a client neither retries
+// automatically nor concludes that the write has had no effect.
+absl::Status ResultUnavailable(absl::string_view request_id) {
+  const std::string message = absl::StrCat(
+      "the write has taken effect, but its result is unavailable: an earlier attempt with request id ",
+      request_id, " succeeded, and this node cannot reproduce the response; do not write again");
+  return WithMetadata(MakeError(absl::StatusCode::kUnknown, reasons::kResultUnavailable, message), "replayed",
+                      "true");
+}
+
 KvServiceImpl::KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context,
                              const Store* store, StatusFn status)
     : limits_(limits),

@@ -19,6 +19,7 @@
 #include <utility>
 
 #include "absl/status/status.h"
+#include "absl/strings/string_view.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "grpcpp/grpcpp.h"
@@ -248,6 +249,23 @@ inline void FillExtraFields(const WriteResult& result, v1::ResolveConflictRespon
   response->set_has_more(result.has_more);
 }
 
+// Whether the result has all that the response to this request reports. Only a replay can lack something.
+template <typename Request>
+bool IsComplete(const WriteResult& result, const Request& request) {
+  if constexpr (std::is_same_v<Request, v1::IncrementRequest>) {
+    return result.sum.has_value();
+  } else if constexpr (std::is_same_v<Request, v1::ExpireRequest>) {
+    return !request.return_value() || !result.found || result.value.has_value();
+  } else if constexpr (std::is_same_v<Request, v1::UpdateMapRequest> ||
+                       std::is_same_v<Request, v1::UpdateSetRequest>) {
+    return result.has_counts;
+  } else {
+    return true;
+  }
+}
+// Returns UNKNOWN (RESULT_UNAVAILABLE), the error for a replay that is not complete.
+absl::Status ResultUnavailable(absl::string_view request_id);
+
 // Answers a call when the driver has the result of its write. Deletes itself then.
 template <typename Call>
 class WriteCall : public WriteWaiter {
@@ -258,6 +276,10 @@ class WriteCall : public WriteWaiter {
   void Done(const absl::StatusOr<WriteResult>& result) override {
     const std::unique_ptr<WriteCall> self(this);
     if (!result.ok()) return Call::Fail(std::move(call_), result.status());
+    if (!IsComplete(*result, call_->request())) {
+      const absl::Status status = ResultUnavailable(call_->request().request_id());
+      return Call::Fail(std::move(call_), status);
+    }
     if (result->version.counter != 0)
       lamppost::ToProto(result->version, call_->response()->mutable_version());
     call_->response()->set_replayed(result->replayed);
