@@ -177,6 +177,10 @@ void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 // In a pair, the client also retries these writes on the other node, and marks them as retries. They take
 // effect once, and return the first result. Without a witness, the outcome may stay unknown until both nodes
 // are in sync.
+//
+// A retry never returns another value or count than the attempt that took effect. If the node cannot
+// reproduce that result, the call fails with Outcome::kResultUnavailable, although the write is done. This
+// concerns GetAndExpire, and in a cluster also an UpdateMap or UpdateSet whose retry reaches another node.
 class Client {
  public:
   // `options.nodes` must not be empty. Connects on the first call.
@@ -212,7 +216,8 @@ class Client {
   Result<v1::ExpireResponse> ExpireAt(absl::string_view key, absl::Time time, const CallOptions& call = {});
   Result<v1::ExpireResponse> Persist(absl::string_view key, const CallOptions& call = {});
   // Like Expire, but also returns the value. For a map or set with several pages, returns only the type and
-  // size.
+  // size. A ttl_ms of 0 reads and deletes the key in one step. If the client has to retry, and the first
+  // attempt has deleted the key or the key may have changed since, the outcome is kResultUnavailable.
   Result<v1::ExpireResponse> GetAndExpire(absl::string_view key, int64_t ttl_ms,
                                           const CallOptions& call = {});
   // Applies the operations atomically. See WriteRequest for the limits.

@@ -692,6 +692,15 @@ TEST_F(ClientTest, SendsEachKindOfExpiry) {
   EXPECT_TRUE(sent.return_value());
 }
 
+TEST_F(ClientTest, ReportsAWriteWhoseResultIsUnavailable) {
+  network_.Add(ReplicasPendingError());
+  network_.Add(MakeError(absl::StatusCode::kUnknown, "RESULT_UNAVAILABLE", "done"));
+  const auto redeemed = client_.GetAndExpire("token", 0);
+  EXPECT_EQ(ErrorReason(redeemed.status), "RESULT_UNAVAILABLE");
+  EXPECT_EQ(redeemed.outcome, Outcome::kResultUnavailable);
+  EXPECT_EQ(redeemed.attempts, 2);
+}
+
 TEST_F(ClientTest, UsesTheCallersRequestId) {
   CallOptions call;
   call.request_id = "mine";

@@ -33,6 +33,8 @@ absl::string_view ToString(Outcome outcome) {
       return "unknown";
     case Outcome::kPending:
       return "pending";
+    case Outcome::kResultUnavailable:
+      return "result_unavailable";
   }
   return "unknown";
 }
@@ -68,7 +70,7 @@ Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   if (status.ok()) return Effect::kDone;
   if (kind == CallKind::kRead || IsFromWitness(status) || IsDecidedByData(status)) return Effect::kNone;
   const std::string reason = ErrorReason(status);
-  if (reason == reasons::kReplicasPending) return Effect::kDone;
+  if (reason == reasons::kReplicasPending || reason == reasons::kResultUnavailable) return Effect::kDone;
   if (kind == CallKind::kResumedWrite && (reach == Reach::kNotSent || !IsAboutTheRequest(status.code()))) {
     return Effect::kPossible;
   }
@@ -83,6 +85,7 @@ Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
 
 Outcome OutcomeOf(const absl::Status& status, Effect worst) {
   if (status.ok()) return Outcome::kDone;
+  if (ErrorReason(status) == reasons::kResultUnavailable) return Outcome::kResultUnavailable;
   if (worst == Effect::kDone) return Outcome::kPending;
   return worst == Effect::kNone ? Outcome::kFailed : Outcome::kUnknown;
 }

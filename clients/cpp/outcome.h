@@ -13,9 +13,12 @@ enum class Outcome {
   kFailed,   // The call has not taken effect and will not.
   kUnknown,  // The write may have taken effect, or may still do so. Retry with its request id to find out.
   kPending,  // The write is stored on one node, but may not be on the requested number of members yet.
+  // The write has taken effect, but its response was lost, and the node cannot reproduce the result for the
+  // retry (RESULT_UNAVAILABLE). Do not start the write again.
+  kResultUnavailable,
 };
 
-// "done", "failed", "unknown" or "pending".
+// "done", "failed", "unknown", "pending" or "result_unavailable".
 absl::string_view ToString(Outcome outcome);
 
 // Whether a call can be repeated.
@@ -48,8 +51,8 @@ bool IsDecidedByData(const absl::Status& status);
 // Evaluates the status of an attempt. A request had no effect if it was not sent, or if the server rejected
 // it: with a code such as INVALID_ARGUMENT, or with UNAVAILABLE and a Lamppost reason. There are exceptions:
 // after STORAGE_FAILED the write may be on disk, after PRIMARY_LOST or OUTCOME_UNKNOWN the other node of a
-// pair may have it, after RUN_INTERRUPTED the function had started, and after REPLICAS_PENDING the write is
-// done. After any other error, the request may have had an effect.
+// pair may have it, after RUN_INTERRUPTED the function had started, and after REPLICAS_PENDING or
+// RESULT_UNAVAILABLE the write is done. After any other error, the request may have had an effect.
 //
 // For a resumed write, only errors about the request itself exclude an effect. If the server is unreachable
 // or overloaded, or answers REQUEST_ID_EXPIRED, the earlier call with this id may still have had an effect.

@@ -19,8 +19,9 @@ void CheckError(const absl::Status& status) {
   FUZZ_CHECK(!delay_ms || (*delay_ms >= 0 && *delay_ms <= kRetryDelayMsMax), "a retry delay is out of range");
   for (const client::CallKind kind : {client::CallKind::kRead, client::CallKind::kRepeatableWrite}) {
     const client::Effect effect = client::EffectOf(kind, client::Reach::kSent, status);
-    FUZZ_CHECK(effect != client::Effect::kDone || reason == "REPLICAS_PENDING",
-               "an error other than REPLICAS_PENDING has the effect kDone");
+    FUZZ_CHECK(
+        effect != client::Effect::kDone || reason == "REPLICAS_PENDING" || reason == "RESULT_UNAVAILABLE",
+        "an error that does not prove the write has the effect kDone");
     FUZZ_CHECK(client::OutcomeOf(status, effect) != client::Outcome::kDone, "an error has the outcome kDone");
   }
 }

@@ -584,7 +584,8 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 usage error, 3 failed without effect, 4 outcome unknown, 5 "
       "the function failed, 6 the condition does not hold, 7 import or export found differences, 8 Degraded, "
-      "9 Unavailable, 10 Needs attention, 75 the lock was not acquired, 76 the lock was lost.");
+      "9 Unavailable, 10 Needs attention, 11 written, but the result is unavailable, 75 the lock was not "
+      "acquired, 76 the lock was lost.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);

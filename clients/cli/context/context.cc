@@ -36,6 +36,12 @@ Json FailureJson(const Failure& failure) {
   return {{"error", error}};
 }
 
+const char* OutcomeText(client::Outcome outcome) {
+  if (outcome == client::Outcome::kUnknown) return "outcome unknown";
+  if (outcome == client::Outcome::kPending) return "done, but not on all requested replicas";
+  return outcome == client::Outcome::kResultUnavailable ? "done, but without a result" : "failed";
+}
+
 std::string ClocksOf(uint64_t sent, std::optional<uint64_t> received) {
   return received ? absl::StrCat("clock ", sent, " -> ", *received) : absl::StrCat("clock ", sent);
 }
@@ -254,12 +260,9 @@ int Context::Print(const google::protobuf::Message& response, absl::string_view 
 
 std::string Context::Describe(const Failure& failure) const {
   if (arguments_.format == OutputFormat::kJson) return Line(FailureJson(failure)) + "\n";
-  const char* const outcome = failure.outcome == client::Outcome::kUnknown ? " outcome unknown: "
-                              : failure.outcome == client::Outcome::kPending
-                                  ? " done, but not on all requested replicas: "
-                                  : " failed: ";
-  std::string text = absl::StrCat(Styled("lamppost:", Style::kBad, io_.err_colour), outcome,
-                                  CodeAndReason(failure.status), ": ", Printable(failure.status.message()));
+  std::string text =
+      absl::StrCat(Styled("lamppost:", Style::kBad, io_.err_colour), " ", OutcomeText(failure.outcome), ": ",
+                   CodeAndReason(failure.status), ": ", Printable(failure.status.message()));
   if (!failure.hint.empty()) absl::StrAppend(&text, " (", Printable(failure.hint), ")");
   text += "\n";
   if (!failure.retry_command.empty()) {
@@ -276,6 +279,7 @@ int Context::Report(Failure failure) {
   ExplainNotConnected(arguments_, &failure);
   ExplainMissingSudo(arguments_, &failure);
   *io_.err << Describe(failure) << std::flush;
+  if (failure.outcome == client::Outcome::kResultUnavailable) return kExitResultUnavailable;
   if (failure.outcome != client::Outcome::kFailed) return kExitUnknown;
   return ErrorReason(failure.status) == reasons::kConditionFailed ? kExitConditionFailed : kExitFailed;
 }

@@ -129,6 +129,7 @@ int Resolve(Context* context) {
   call.replicas = all.replicas;
   call.request_id = all.request_id;
   uint32_t resolved = 0;
+  bool is_replayed = false;  // A replayed response has no count, so the total is then unknown.
   std::optional<client::Result<kv::v1::ResolveConflictResponse>> last;
   do {
     call.timeout_ms = context->RemainingMs();
@@ -145,11 +146,13 @@ int Resolve(Context* context) {
     }
     context->RestartDeadline();
     resolved += result.response.resolved();
+    is_replayed |= result.response.replayed();
     last = std::move(result);
     call.request_id.clear();
-    // A replayed answer does not say whether more conflicts are open.
+    // A node of release 1.0 does not set has_more in a replayed response.
   } while (last->response.has_more() || (last->response.replayed() && arguments.prefix));
-  last->response.set_resolved(resolved);
+  last->response.set_replayed(is_replayed);
+  last->response.set_resolved(is_replayed ? 0 : resolved);
   last->response.clear_has_more();
   return context->Print(last->response, FormatResolved(last->response, all.format));
 }

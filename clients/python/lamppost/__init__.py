@@ -34,6 +34,7 @@ from lamppost.errors import (
     NotDone,
     OutcomeUnknown,
     ReplicasPending,
+    ResultUnavailable,
 )
 
 __all__ = [
@@ -55,6 +56,7 @@ __all__ = [
     "NotDone",
     "OutcomeUnknown",
     "ReplicasPending",
+    "ResultUnavailable",
     "Session",
     "SetUpdate",
     "Version",

@@ -12,11 +12,12 @@ from google.protobuf import duration_pb2, json_format
 
 from lamppost._call_router import CallRouter
 from lamppost._connection import Addresses, Connection, Kind
+from lamppost._failure import RESULT_UNAVAILABLE
 from lamppost._link import KV_METHODS
 from lamppost._lock import Lock, acquire
 from lamppost._session import Session
 from lamppost._watch import Watch
-from lamppost.errors import ConditionFailed, FunctionFailed, NotDone, OutcomeUnknown
+from lamppost.errors import ConditionFailed, FunctionFailed, NotDone, OutcomeUnknown, ResultUnavailable
 from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2, types_pb2
 from lamppost.kv.v1 import kv_service_pb2 as kv
 from lamppost.rpc.v1 import function_service_pb2 as rpc
@@ -109,8 +110,8 @@ class SetUpdate(NamedTuple):
 
 
 class Changed(NamedTuple):
-    """The number of fields or members that a write added and removed on the responding node. In a cluster, both numbers
-    are 0 if another node applied an earlier attempt.
+    """The number of fields or members that a write added and removed on the responding node. In a cluster, only the
+    node that applied the write knows these numbers. If a retry reaches another node, the call raises ResultUnavailable.
     """
 
     added: int
@@ -407,15 +408,26 @@ class Client:
 
         A map or set of more than 1 MiB takes several calls to read, so the result may mix data from different moments.
 
-        ttl_s: also resets the expiry in the same step, as expire does. This never brings a deleted key back.
+        ttl_s: also resets the expiry in the same step, as expire does. This never brings a deleted key back. With 0,
+        the call reads and deletes the key, as for a one-time token. Raises ResultUnavailable if the expiry was changed,
+        but the value is no longer known. That happens if a response is lost and the key is deleted or changed before
+        the retry, as it always is with 0. It also happens if the call deletes a map or set of more than 1 MiB.
         """
-        if ttl_s is not None:
-            request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
-            value = _value(self._write("Expire", request, session))
-            if not (isinstance(value, Collection) and value.type in ("map", "set")):
-                return value
-        entry = self.entry(key, session=session)
-        return None if entry is None else entry.value
+        if ttl_s is None:
+            entry = self.entry(key, session=session)
+            return None if entry is None else entry.value
+        request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
+        response = self._write("Expire", request, session)
+        if not response.found:
+            return None
+        value = _value(response)
+        if isinstance(value, Collection) and value.type in ("map", "set"):  # Only Get returns the pages.
+            is_deleted = not request.persist and not response.HasField("expires_at")
+            value = None if is_deleted else self.get(key, session=session)
+        if value is None:
+            message = f"the expiry of key {key!r} was changed, but the key was deleted before its value could be read"
+            raise ResultUnavailable(message, RESULT_UNAVAILABLE, request.request_id)
+        return value
 
     def get_fields(self, key: str, names: Iterable[str], *, session: Optional[Session] = None) -> Optional[ReadValue]:
         """Like get, but returns only those of the named map fields or set members that exist. Fails with the reason
@@ -474,21 +486,29 @@ class Client:
 
         keep: "winner" keeps the current values, and "loser" writes the losing values again.
         field: selects one element, as in Conflict.
+
+        If a response was lost, the call still resolves the conflicts, and then raises ResultUnavailable, because their
+        number is unknown.
         """
         if keep not in ("winner", "loser"):
             raise ValueError(f'keep must be "winner" or "loser", not {keep!r}')
         request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, field=field, **{f"keep_{keep}": True})
-        resolved = 0
+        resolved, is_replayed = 0, False
         while True:
             try:
                 response = self._write("ResolveConflict", request, session)
             except NotDone as error:
                 if error.reason == "CONFLICT_UNKNOWN":
-                    return resolved
+                    break
                 raise
             resolved += response.resolved
+            is_replayed |= response.replayed
             if not (response.has_more or response.replayed):
-                return resolved
+                break
+        if is_replayed:
+            message = "the conflicts are resolved, but their number is unknown, because a response was lost"
+            raise ResultUnavailable(message, RESULT_UNAVAILABLE)
+        return resolved
 
     def watch(
         self, prefix: str = "", *, since: Optional[Session] = None, timeout_s: float = _FOREVER_S

@@ -16,6 +16,7 @@ from lamppost import _request_ids as request_ids
 from lamppost._failure import (
     CONDITION_FAILED,
     REPLICAS_PENDING,
+    RESULT_UNAVAILABLE,
     Failure,
     Interruption,
     NoFunctions,
@@ -26,7 +27,7 @@ from lamppost._fork import GUARD
 from lamppost._link import Address, Link
 from lamppost._server import Server
 from lamppost._session import Session
-from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
+from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending, ResultUnavailable
 
 Addresses = Union[str, Iterable[str]]
 # Makes an attempt on a link of a server within a number of seconds. Returns the response, or raises Failure.
@@ -156,6 +157,8 @@ class _Operation:
                 failure = caught
             _log.info("attempt %d at %s: %s", attempts, server.address.text, failure)
             self._record(server, failure, attempts)
+            if failure.reason == RESULT_UNAVAILABLE:
+                raise self._error(failure, server, attempts) from failure
             if failure.is_server_fault and len(self._servers) == 1 and not self._knows_shape:
                 self._ask_others_for_shape(server)
             # REPLICAS_PENDING proves the write done, whatever follows. A ONCE is decided at its own node.
@@ -349,6 +352,8 @@ class _Operation:
         outcome: Callable[..., Error] = ConditionFailed if failure.reason == CONDITION_FAILED else NotDone
         if failure.reason == REPLICAS_PENDING:
             outcome = ReplicasPending
+        elif failure.reason == RESULT_UNAVAILABLE:
+            outcome = ResultUnavailable
         elif self._may_be_done_at and not failure.excludes_earlier_effect and not self._has_only_witnesses():
             outcome = OutcomeUnknown
         tries = "1 attempt" if attempts == 1 else f"{attempts} attempts"

@@ -18,6 +18,7 @@ CONDITION_FAILED = "CONDITION_FAILED"
 NODE_IS_WITNESS = "NODE_IS_WITNESS"
 REPLICAS_PENDING = "REPLICAS_PENDING"
 REQUEST_STORE_MISMATCH = "REQUEST_STORE_MISMATCH"
+RESULT_UNAVAILABLE = "RESULT_UNAVAILABLE"
 
 # gRPC has not sent a request that fails with one of these messages.
 _NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")

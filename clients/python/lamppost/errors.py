@@ -13,6 +13,7 @@ __all__ = [
     "NotDone",
     "OutcomeUnknown",
     "ReplicasPending",
+    "ResultUnavailable",
 ]
 
 
@@ -77,6 +78,14 @@ class ReplicasPending(Error):
 
     Replication continues, so do not start the write again as a new operation. To wait longer, repeat the write with the
     same request_id.
+    """
+
+
+class ResultUnavailable(Error):
+    """The write has taken effect, but its result is unavailable. Do not start the operation again.
+
+    Usually the response was lost, and the node could not reproduce it for the retry, because nodes store no values
+    with request ids. See Client.get, Changed and Client.resolve.
     """
 
 

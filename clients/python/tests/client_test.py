@@ -1,6 +1,8 @@
 """Tests the calls of the Python client with real servers. failure_test.py lets those servers fail."""
 
 import concurrent.futures
+import contextlib
+import itertools
 import json
 import math
 import random
@@ -11,7 +13,7 @@ import unittest
 import grpc
 
 import lamppost
-from servers import LoadBalancer, ServerTest, SharedPairTest
+from servers import LoadBalancer, ServerTest, SharedPairTest, pair_with_witness
 from tests.support.nodes import PROGRAMS, FunctionServer, Node, start, temporary_folder, wait_for
 
 HOUR_S = 3600
@@ -161,6 +163,8 @@ class StoreTest(ServerTest):
         self.assertEqual(client.get("large"), fields)
         self.assertEqual(client.get("large", ttl_s=HOUR_S), fields)
         self.assertEqual([entry.value for entry in client.scan("large")], [lamppost.Collection("map", 25)])
+        self.assertRaises(lamppost.ResultUnavailable, client.get, "large", ttl_s=0)
+        self.assertIsNone(client.get("large"))
 
     def test_scan_returns_all_pages(self):
         keys = [f"page/{i:04}" for i in range(2500)]
@@ -233,6 +237,80 @@ class ClusterTest(ServerTest):
     def test_a_write_with_an_id_of_the_caller_reports_its_failed_condition(self):
         with self.assertRaises(lamppost.ConditionFailed):
             self.client.put("ready", "", condition=lamppost.If.ABSENT, request_id="order-17")
+
+
+class ReplayTest(ServerTest):
+    """A retry returns the result of the first attempt or an error, but never a different result."""
+
+    @contextlib.contextmanager
+    def lost_response(self, client, meanwhile=lambda: None):
+        """Makes the client repeat its next write, as if the response had been lost."""
+        call = client._store.call_method
+
+        def call_twice(*arguments):
+            del client._store.call_method
+            call(*arguments)
+            meanwhile()
+            return call(*arguments)
+
+        client._store.call_method = call_twice
+        yield client
+
+    def test_a_get_with_a_ttl(self):
+        client = self.connect(self.start(Node("A")))
+        client.put("token", "alice")
+        with self.lost_response(client, lambda: client.expire("token", 2 * HOUR_S)):
+            self.assertEqual(client.get("token", ttl_s=HOUR_S), "alice")
+        for ttl_s, meanwhile in itertools.product((0, HOUR_S), (client.delete, lambda key: client.put(key, "bob"))):
+            client.put("token", "alice")
+            with self.lost_response(client, lambda: meanwhile("token")), self.assertRaises(lamppost.ResultUnavailable):
+                client.get("token", ttl_s=ttl_s)
+
+    def test_counts_in_a_cluster(self):
+        first, second = self.start_cluster("AB")
+        for _ in range(2):
+            self.assertEqual(self.connect(first).update_set("s", add=["x"], request_id="id", replicas=2).added, 1)
+        self.assertRaises(lamppost.ResultUnavailable, self.connect(second).update_set, "s", add=["x"], request_id="id")
+        second.cli("set", "add", "s", "x", "--request-id", "id", exit_codes=(11,))
+
+    def test_the_number_of_resolved_conflicts(self):
+        nodes = self.start_cluster("AB")
+        client, other = map(self.connect, nodes)
+        self.fault(nodes, "pause", "A")
+        client.put("x", "a")
+        other.put("x", "b")
+        self.fault(nodes, "clear")
+        wait_for("the conflict", lambda: list(client.conflicts()))
+        with self.lost_response(client), self.assertRaises(lamppost.ResultUnavailable):
+            client.resolve("x")
+        self.assertEqual(list(client.conflicts()), [])
+
+    def test_http_after_a_failover_and_a_restart(self):
+        primary, replica, _ = self.enterContext(pair_with_witness())
+        client = self.connect(primary, replica)
+        client.write({"login": "alice", "token": "alice"})
+        post = lambda node, method, **request: node.post(f"lamppost.kv.v1.KvService/{method}", **request)
+
+        def attempt(node):
+            renewed = post(node, "Expire", key="login", ttl="3600s", returnValue=True, requestId="renew")
+            updated = post(node, "UpdateSet", key="set", add=["a"], requestId="add")
+            self.assertEqual((renewed.get("value"), updated.get("added")), ({"text": "alice"}, 1), (renewed, updated))
+            return post(node, "Expire", key="token", ttl="0s", returnValue=True, requestId="redeem")
+
+        def assert_replayed(node):
+            error = attempt(node)
+            self.assertEqual((error["code"], error["details"][0]["debug"]["reason"]), ("unknown", "RESULT_UNAVAILABLE"))
+
+        self.assertEqual(attempt(primary)["value"], {"text": "alice"})
+        assert_replayed(replica)
+        primary.kill()
+        client.put("token", "bob")
+        assert_replayed(replica)
+        replica.kill()
+        for node in (replica, primary):
+            node.start()
+        self.assertEqual(client.get("token"), "bob")
+        assert_replayed(replica)
 
 
 class PairTest(SharedPairTest):

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "clients/cpp/client.h"
+#include "services/common/error.h"
 
 namespace lamppost::chaos {
 namespace {
@@ -60,8 +61,9 @@ class GrpcApplication final : public Application {
   }
 
  private:
+  // The application does not use the results of its writes.
   static absl::StatusOr<Answer> Written(const absl::Status& status) {
-    if (!status.ok()) return status;
+    if (!status.ok() && ErrorReason(status) != "RESULT_UNAVAILABLE") return status;
     return Answer{};
   }
 
