@@ -121,7 +121,7 @@ kv::Operation Client::OperationOf(const ClientOperation& planned, size_t key, co
   if (planned.act == Act::kIncrement) {
     operation.action = kv::action::Increment{DeltaOf(planned)};
   } else if (planned.act == Act::kExpire) {
-    operation.action = kv::action::Expire();
+    operation.action = kv::action::Expire{.returns_value = true};
   } else if (planned.act == Act::kPut && !planned.fields.empty()) {
     operation.action = kv::action::Put{WholeMapOf(MapChangeOf(planned, name))};
   } else if (!planned.fields.empty()) {

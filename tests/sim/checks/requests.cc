@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/testing/operations.h"
 
@@ -33,7 +34,29 @@ void RequestsTakeEffectOnce::Forget(NodeIndex node) {
   DropNode(node, &declined_);
 }
 
+// A batch reports none of these parts.
+void RequestsTakeEffectOnce::CompareResults(const kv::Proposal& proposal, const kv::WriteResult& result) {
+  if (proposal.request_id.empty() || proposal.operations.size() != 1 || result.version.counter == 0) return;
+  const auto compare = [&](const std::string& name, const std::string& part) {
+    const auto [first, is_first] = parts_.try_emplace({proposal.request_id, result.version, name}, part);
+    if (is_first) return;
+    Compared();
+    if (first->second == part) return;
+    Violated(absl::StrCat("request ", proposal.request_id, " gets the ", name, " ", absl::CHexEscape(part),
+                          " instead of ", absl::CHexEscape(first->second)));
+  };
+  const kv::Operation& operation = proposal.operations.front();
+  const auto* change = operation.As<kv::action::ChangeFields>();
+  const bool counts = operation.Is<kv::action::Increment>() ||
+                      (change != nullptr && change->map.fields.size() == 1 && change->map.fields[0].delta);
+  if (result.value) compare("value", absl::StrCat(result.value->bytes, " of size ", result.size));
+  if (counts && result.sum) compare("sum", absl::StrCat(*result.sum));
+  if (change != nullptr && result.has_counts)
+    compare("counts", absl::StrCat(result.added, "/", result.removed));
+}
+
 void RequestsTakeEffectOnce::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (reply.status.ok()) CompareResults(request.proposal, reply.written);
   if (!facts().plan().IsPair() && facts().KeepsAnyOutcome(request.proposal) && IsDeclined(reply.result()))
     declined_.insert({node, request.proposal.request_id});
 }

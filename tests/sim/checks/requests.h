@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -13,7 +14,8 @@
 namespace lamppost::sim {
 
 // I10: a request id takes effect at most once at a node, and all its replays are equal. A pipelined write
-// that the node has declined takes no effect there later.
+// that the node has declined takes no effect there later. On every node, a replay may omit the value, sum or
+// counts of the write, but never returns different ones.
 class RequestsTakeEffectOnce : public Check {
  public:
   RequestsTakeEffectOnce(const Facts* facts, Findings* findings) : Check("I10", facts, findings) {}
@@ -26,7 +28,10 @@ class RequestsTakeEffectOnce : public Check {
 
  private:
   void Forget(NodeIndex node);
+  void CompareResults(const kv::Proposal& proposal, const kv::WriteResult& result);
 
+  // The parts of each write's result that some reply has had, by request id, version and name of the part.
+  std::map<std::tuple<std::string, Timestamp, std::string>, std::string> parts_;
   std::map<std::pair<NodeIndex, std::string>, Timestamp> first_;  // The first result of each id.
   std::set<std::pair<NodeIndex, std::string>> declined_;          // Only in a cluster; a pair has "once".
 };
