@@ -711,6 +711,11 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
         absl::StrCat(node_id,
                      " has not finished its initial sync, so it would serve incomplete data, including "
                      "partial transactions. A backup may be the better choice; see 'lamppost restore'.\n");
+  } else if (survivor.pair().mixed_data()) {
+    contents = absl::StrCat(node_id,
+                            " was in the middle of a catch-up, so it would serve a mix of old and new data, "
+                            "including partial transactions. A backup may be the better choice; see "
+                            "'lamppost restore'.\n");
   }
   if (survivor.pair().loss().node_to_force() == survivor.node_id()) {
     return absl::StrCat(

@@ -304,6 +304,11 @@ TEST_F(VerdictTest, NamesALossAndTheNodeToForce) {
             "'lamppost hand-over --force B'.");
 }
 
+TEST_F(VerdictTest, WarnsOfMixedDataWhileThePeerIsDown) {
+  EXPECT_THAT(Sentence({Answer('B', "A", "state: NODE_STATE_JOINING" + Pair("mixed_data: true"), kLost)}),
+              ::testing::HasSubstr("B has a mix of old and new data"));
+}
+
 TEST_F(VerdictTest, NamesOnlyAForceThatTheCommandAccepts) {
   using ::testing::HasSubstr;
   const std::string joining = "state: NODE_STATE_JOINING";

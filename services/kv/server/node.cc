@@ -158,6 +158,7 @@ void FillPair(const FailoverStatus& status, v1::PairStatus* pair) {
   pair->set_detail(status.detail);
   pair->set_primaries_met(status.primaries_met);
   pair->set_undone_keys(status.undone_keys);
+  pair->set_mixed_data(status.has_mixed_data);
   if (status.witness) FillWitness(*status.witness, pair->mutable_witness());
   if (!status.loss) return;
   pair->mutable_loss()->set_description(status.loss->description);

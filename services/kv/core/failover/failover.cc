@@ -960,7 +960,7 @@ void Failover::UpdateReport() {
                   .has_primary = has_primary,
                   .is_ready = MayServe() || (HasInSyncPeer() && !AwaitsRelease()),
                   .has_in_sync_peer = HasInSyncPeer(),
-                  .has_whole_transactions = !refuses || HasWholeTransactions(),
+                  .has_whole_transactions = (has_primary && !refuses) || HasWholeTransactions(),
                   .refuses = refuses,
                   .loss = pending_loss_,
                   .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0,

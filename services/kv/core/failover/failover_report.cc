@@ -75,6 +75,7 @@ void FailoverReport::Update(const Situation& situation) {
   status_.freshness = situation.freshness;
   UpdateWitness(situation);
   status_.loss = DescribeLoss(situation);
+  status_.has_mixed_data = !situation.has_whole_transactions && detector_.peer() == nullptr;
   if (!situation.refuses && situation.waits_for_timer_ms < detector_.timeout_ms()) return;
   std::string line = situation.refuses ? WhyRefuses(situation) : WhyClientsWait();
   if (line != status_.detail) Say(std::move(line), Severity::kWarning);

@@ -118,6 +118,8 @@ struct FailoverStatus {
   uint64_t undone_keys = 0;
   std::optional<WitnessStatus> witness;
   std::optional<LossStatus> loss;  // Only with Route::Kind::kRefuse.
+  // The node has no primary, and has lost contact with its peer in the middle of a catch-up.
+  bool has_mixed_data = false;
   Freshness freshness = Freshness::kAsking;
 
   friend bool operator==(const FailoverStatus&, const FailoverStatus&) = default;

@@ -620,6 +620,7 @@ TEST_F(WitnessTest, NodeInTheMiddleOfACatchUpDoesNotClaim) {
   Pass(4000, std::nullopt);
   EXPECT_FALSE(Show(both));
   EXPECT_TRUE(absl::StrContains(a_->status().detail, "catch-up")) << a_->status().detail;
+  EXPECT_TRUE(a_->status().has_mixed_data);
 }
 
 // The unfinished catch-up came from an incarnation of B that has since lost its disk.
