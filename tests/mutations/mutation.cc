@@ -122,6 +122,16 @@ constexpr Description kAll[] = {
     {Mutation::kWatchUncovered, Part::kStore, "watch-uncovered"},
     // The session of a watch is ahead of the events that it has delivered.
     {Mutation::kWatchAhead, Part::kStore, "watch-ahead"},
+    // A listing fails if a tombstone that was already in its first snapshot is collected.
+    {Mutation::kListingNeedsTombstones, Part::kStore, "listing-needs-tombstones"},
+    // A listing goes on although it has missed a deletion.
+    {Mutation::kListingIgnoresDeletions, Part::kStore, "listing-ignores-deletions"},
+    // A consistent message does not tell the watcher which values have expired.
+    {Mutation::kMarkKeepsExpired, Part::kStore, "mark-keeps-expired"},
+    // In a pair, a watch omits the writes of an unfinished catch-up.
+    {Mutation::kPartsUnwatched, Part::kStore, "parts-unwatched"},
+    // A watch resumes on a node without the writes that have overwritten the versions which it has skipped.
+    {Mutation::kWatchResumesEarly, Part::kStore, "watch-resumes-early"},
     // A restart sets the clock to 0.
     {Mutation::kClockForgotten, Part::kStore, "clock-forgotten"},
     // A deletion leaves no trace for absent members.

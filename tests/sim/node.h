@@ -22,6 +22,7 @@
 
 #include "absl/status/status.h"
 #include "services/kv/core/node/raw_node.h"
+#include "services/kv/core/replication/watch_position.h"
 #include "services/kv/driver/published_route.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/network.h"
@@ -64,7 +65,8 @@ class Node : public Endpoint {
     std::shared_ptr<const kv::StoreReader> snapshot;  // Read it with Disk::ReaderOf.
     kv::VersionVector version_vector;
     kv::VersionVector last_writes;
-    kv::VersionVector gc_watermark;
+    kv::WatchedData watched;
+    uint64_t unix_ms = 0;  // The wall clock as the group has read it.
   };
 
   Node(NodeIndex index, const Plan& plan, Random random, Environment environment);

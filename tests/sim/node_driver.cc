@@ -150,7 +150,7 @@ void Node::FinishGroup() {
     if (Trapped(Step::kBeforeSync)) return;
     unreleased_.back().view =
         View{disk_->undamaged().Snapshot(), replicator_->version_vector(), replicator_->data().LastWrites(),
-             replicator_->data_state().key_gc_watermark};
+             kv::WatchedDataOf(*replicator_), group_unix_ms()};
   }
   WhenRunning(Thread::kDriver, [this] { AdvancePipeline(); });
 }

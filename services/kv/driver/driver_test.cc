@@ -649,9 +649,9 @@ TEST(PublishedVersionVectors, NotifiesTheListenerOnlyOfCommittedChanges) {
     ++notifications;
     version_vector.Now();  // A listener may read the version vectors.
   });
-  version_vector.SetGcWatermark({{kA, 2}});
+  version_vector.SetLastWrites({{kA, 2}}, nullptr);
   EXPECT_EQ(notifications, 0);
-  EXPECT_EQ(version_vector.Now().gc_watermark->At(kA), 2u);
+  EXPECT_EQ(version_vector.Now().last_writes->At(kA), 2u);
   version_vector.Publish({{kA, 5}});
   version_vector.Publish({{kA, 5}});
   EXPECT_EQ(notifications, 1);

@@ -96,8 +96,7 @@ void PublishedData::Add(const Output& output, NodeState state, uint64_t awaited)
     fsynced_views_ = std::min(fsynced_views_, waiting_.size());
   }
   waiting_.push_back({awaited, next_expiry_unix_ms, state, readiness, committed_.Snapshot(),
-                      replicator_.version_vector(), std::move(last_writes),
-                      replicator_.data_state().key_gc_watermark, own_counter, !needs_confirmation_});
+                      WatchedDataOf(replicator_), std::move(last_writes), own_counter, !needs_confirmation_});
 }
 
 void PublishedData::Confirm(uint64_t counter) {
@@ -115,10 +114,7 @@ void PublishedData::Publish(uint64_t fsynced) {
   constexpr size_t kUnconfirmedViewsMax = 64;
   for (; fsynced_views_ > kUnconfirmedViewsMax; --fsynced_views_)
     waiting_.erase(waiting_.begin() + kUnconfirmedViewsMax - 1);
-  if (latest) {
-    version_vectors_.SetGcWatermark(latest->gc_watermark);
-    store_->Replace(latest->snapshot);
-  }
+  if (latest) store_->Replace(latest->snapshot);
   if (states) {
     readiness_ = states->first;
     if (states->second == latest_state_) state_ = states->second;
@@ -132,8 +128,8 @@ void PublishedData::Publish(uint64_t fsynced) {
 
 void PublishedData::ShowVectors(const View& view) {
   version_vectors_.SetLists(replicator_.floors(), replicator_.data_state().dictionary.origins);
-  version_vectors_.SetLastWrites(view.last_writes, std::make_shared<SharedSnapshot>(view.snapshot));
-  version_vectors_.Publish(view.version_vector);
+  version_vectors_.SetLastWrites(view.last_writes, std::make_shared<SharedSnapshot>(view.snapshot), view.watched);
+  version_vectors_.Publish(view.watched.version_vector);
 }
 
 }  // namespace lamppost::kv

@@ -19,6 +19,7 @@
 #include <memory>
 
 #include "services/kv/core/replication/node_state.h"
+#include "services/kv/core/replication/watch_position.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/published_version_vectors.h"
@@ -63,9 +64,8 @@ class PublishedData {
     NodeState state;
     Readiness readiness;
     std::shared_ptr<const StoreReader> snapshot;
-    VersionVector version_vector;
+    WatchedData watched;
     VersionVector last_writes;
-    VersionVector gc_watermark;
     uint64_t own_counter;  // The entry of this node in last_writes.
     bool is_confirmed;
   };

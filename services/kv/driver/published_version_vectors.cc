@@ -8,12 +8,6 @@
 
 namespace lamppost::kv {
 
-void PublishedVersionVectors::SetGcWatermark(const VersionVector& gc_watermark) {
-  absl::MutexLock lock(&mutex_);
-  if (*now_.gc_watermark != gc_watermark)
-    now_.gc_watermark = std::make_shared<const VersionVector>(gc_watermark);
-}
-
 // Both only grow.
 void PublishedVersionVectors::SetLists(const SessionFloors& floors, const std::vector<Origin>& origins) {
   absl::MutexLock lock(&mutex_);
@@ -23,9 +17,11 @@ void PublishedVersionVectors::SetLists(const SessionFloors& floors, const std::v
 }
 
 void PublishedVersionVectors::SetLastWrites(const VersionVector& last_writes,
-                                            std::shared_ptr<const Store> data) {
+                                            std::shared_ptr<const Store> data, WatchedData watched) {
+  auto shared = std::make_shared<const WatchedData>(std::move(watched));
   absl::MutexLock lock(&mutex_);
   now_.data.swap(data);
+  now_.watched.swap(shared);
   if (*now_.last_writes != last_writes) now_.last_writes = std::make_shared<const VersionVector>(last_writes);
 }
 

@@ -16,6 +16,7 @@
 
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "services/kv/core/replication/watch_position.h"
 #include "services/kv/core/store/session_floors.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
@@ -34,8 +35,6 @@ class PublishedVersionVectors {
     std::shared_ptr<const SessionFloors> floors = std::make_shared<const SessionFloors>();
     // Dictionary::origins. The store may already have newer ones.
     std::shared_ptr<const std::vector<Origin>> origins = std::make_shared<const std::vector<Origin>>();
-    // State::key_gc_watermark. Tombstones of keys up to it may be missing in the store.
-    std::shared_ptr<const VersionVector> gc_watermark = std::make_shared<const VersionVector>();
     // A recent result of ReplicatorView::ClusterWriteBound; null if unknown.
     std::shared_ptr<const VersionVector> cluster_write_bound;
   };
@@ -43,13 +42,13 @@ class PublishedVersionVectors {
   struct ViewWithData : View {
     // The data after exactly the writes that `last_writes` covers. Null before the first SetLastWrites.
     std::shared_ptr<const Store> data;
+    std::shared_ptr<const WatchedData> watched = std::make_shared<const WatchedData>();  // Describes `data`.
   };
 
-  // Call it before the store shows a commit.
-  void SetGcWatermark(const VersionVector& gc_watermark);
-  // Call these afterwards, in this order.
+  // Call these after the store shows a commit, in this order.
   void SetLists(const SessionFloors& floors, const std::vector<Origin>& origins);
-  void SetLastWrites(const VersionVector& last_writes, std::shared_ptr<const Store> data);
+  void SetLastWrites(const VersionVector& last_writes, std::shared_ptr<const Store> data,
+                     WatchedData watched = {});
   void Publish(const VersionVector& version_vector);
   // Call it at any time.
   void SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound);

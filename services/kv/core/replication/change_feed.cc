@@ -3,10 +3,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/common/error.h"
-#include "services/common/reasons.h"
 #include "services/kv/core/replication/catch_up.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/value/element.h"
@@ -28,36 +25,21 @@ KeyRange WatchScope::Keys() const {
   return prefix.empty() ? KeyRange{"", std::string(kElementKeyPrefix)} : KeysWithPrefix(prefix);
 }
 
-ChangeFeed::ChangeFeed(WatchScope scope, VersionVector from, const VersionVector& version_vector,
-                       const VersionVector& gc_watermark, ChangeFeedOptions options)
-    : scope_(std::move(scope)), options_(options), reached_(std::move(from)) {
-  if (!reached_.empty()) return;
-  is_filling_ = !gc_watermark.IsCoveredBy(version_vector);
-  collected_before_ = gc_watermark;
+std::optional<uint64_t> ConsistentUnixMs(const VersionVector& reached,
+                                         const std::optional<WatchedData>& newest_read,
+                                         const WatchedData& current) {
+  if (current.IsReportedUpTo(reached)) return current.unix_ms;
+  if (newest_read && newest_read->IsReportedUpTo(reached)) return newest_read->unix_ms;
+  return std::nullopt;
 }
 
-absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) const {
-  if (is_filling_) {
-    return MakeRetryableError(
-        absl::StatusCode::kUnavailable, reasons::kFilling,
-        "this node is still receiving a full Sync: retry later, or watch on another node", 1000);
-  }
-  for (const auto& [origin, counter] : gc_watermark) {
-    if (counter <= reached_.At(origin) || counter <= collected_before_.At(origin)) continue;
-    return MakeError(
-        absl::StatusCode::kOutOfRange, reasons::kWatchTooOld,
-        absl::StrCat(
-            "the watch has missed deletions whose tombstones have been garbage collected: it has reached ",
-            ToString(origin), " up to ", reached_.At(origin), ", and tombstones up to ", counter,
-            " are collected; scan, and watch from the session of the scan's first page"));
-  }
-  return absl::OkStatus();
+std::optional<uint64_t> ChangeFeed::ConsistentAt(const WatchedData& data) const {
+  return ConsistentUnixMs(reached(), newest_read_, data);
 }
 
-absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
-                               const VersionVector& gc_watermark) {
-  if (absl::Status status = CheckGcWatermark(gc_watermark); !status.ok()) return status;
-  newest_read_ = to;
+absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const WatchedData& data) {
+  if (absl::Status status = position_.CheckGcWatermark(data.gc_watermark); !status.ok()) return status;
+  newest_read_ = data;
   if (scan_ != nullptr) {
     scan_->ReplaceSnapshot(std::move(snapshot));
     return absl::OkStatus();
@@ -69,7 +51,7 @@ absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const Vers
   options.entries_max = options_.events_max;
   options.visits_max = options_.visits_max;
   options.complete = options_.complete;
-  scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, to, std::move(options));
+  scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached(), data.writes, std::move(options));
   return absl::OkStatus();
 }
 
@@ -88,7 +70,7 @@ absl::StatusOr<std::vector<KeyedVersion>> ChangeFeed::Next() {
   // Raise `reached` only to counters of real writes, and not to chunk->progress. A counter that belongs to no
   // write may be known only to its origin. If that origin is gone for good, no node would ever cover
   // `reached`, and the watch could not resume.
-  reached_.RaiseAll(chunk->last ? scan_->to() : chunk->visited);
+  position_.reached.RaiseAll(chunk->last ? scan_->to() : chunk->visited);
   if (chunk->last) scan_ = nullptr;
   return std::move(chunk->entries);
 }

@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -14,6 +15,7 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/core/replication/catch_up.h"
 #include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/watch_position.h"
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
@@ -44,13 +46,13 @@ struct ChangeFeedOptions {
 };
 
 // Produces the events of one watch. The feed works in rounds: each round is a CatchUp from the end of the
-// previous round (`reached`) to the node's current version vector.
+// previous round (`reached`) to the node's current WatchedData::writes.
 //
 // Events are not buffered. A version that is overwritten before the feed reads it is skipped, and a version
-// that the node's version vector does not cover yet waits for a later round. So each version is reported at
-// most once. `reached` rises with each chunk, and covers everything that the watcher has received, including
-// what it received earlier from feeds on other nodes. A feed on any node that has caught up with `reached`
-// can resume from there.
+// that `writes` does not cover yet waits for a later round. So each version is reported at most once.
+// `reached` rises with each chunk, and covers everything that the watcher has received, including what it
+// received earlier from feeds on other nodes. A feed on any node that has caught up with `reached` can resume
+// from there.
 //
 // Between rounds, a feed holds no resources of the store. A round can be suspended at any time, so a slow
 // reader does not keep a snapshot alive.
@@ -58,41 +60,24 @@ struct ChangeFeedOptions {
 // Pure; not thread-safe.
 class ChangeFeed {
  public:
-  // `from` is the version vector that the watcher has already reached. If it is empty, the watch starts from
-  // the beginning, so tombstones that were collected up to `gc_watermark` do not matter to the watch. But if
-  // the node's `version_vector` does not cover `gc_watermark`, the node is receiving a full Sync and may
-  // still hold deleted keys, so CheckGcWatermark fails.
-  ChangeFeed(WatchScope scope, VersionVector from, const VersionVector& version_vector,
-             const VersionVector& gc_watermark, ChangeFeedOptions options = {});
+  // `from`: the result of StartWatch, or the position of an earlier feed on this node.
+  ChangeFeed(WatchScope scope, WatchPosition from, ChangeFeedOptions options = {})
+      : scope_(std::move(scope)), options_(std::move(options)), position_(std::move(from)) {}
 
   ChangeFeed(const ChangeFeed&) = delete;
   ChangeFeed& operator=(const ChangeFeed&) = delete;
 
-  // Whether there is anything left to report, given the node's current version vector.
-  bool IsBehind(const VersionVector& version_vector) const { return !version_vector.IsCoveredBy(reached_); }
+  // Whether there is anything left to report, given the node's current data.
+  bool IsBehind(const WatchedData& data) const { return !data.writes.IsCoveredBy(reached()); }
   bool IsInRound() const { return scan_ != nullptr && scan_->HasSnapshot(); }
-  const VersionVector& reached() const { return reached_; }
-  // Whether the versions reported so far form a state that the store has really had. `version_vector`: the
-  // node's current one.
-  //
-  // Suppose that a batch has set two keys, and a later write has overwritten one of them. The feed then skips
-  // that half of the batch, so the watcher's copy is inconsistent until the later write is reported. The copy
-  // is therefore consistent only once the feed has reported everything in the newest snapshot that it has
-  // read. The result is valid only if the store has no versions beyond its version vector, as on the primary
-  // of a pair.
-  bool IsConsistent(const VersionVector& version_vector) const {
-    return !IsBehind(version_vector) || (newest_read_ && !IsBehind(*newest_read_));
-  }
+  const WatchPosition& position() const { return position_; }
+  const VersionVector& reached() const { return position_.reached; }
+  // As ConsistentUnixMs. `data`: the node's current data.
+  std::optional<uint64_t> ConsistentAt(const WatchedData& data) const;
 
-  // Fails with OUT_OF_RANGE (WATCH_TOO_OLD) if the tombstone of a deletion that the watcher has not seen has
-  // been collected. Fails with UNAVAILABLE (FILLING) if the watch starts from the beginning while the node is
-  // receiving a full Sync. `gc_watermark`: State::key_gc_watermark at the time of the snapshot or later.
-  absl::Status CheckGcWatermark(const VersionVector& gc_watermark) const;
-
-  // Begins a round, or continues a suspended one towards its original `to`. `to`: the version vector of the
-  // snapshot. gc_watermark: as above. REQUIRES: !IsInRound().
-  absl::Status Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
-                     const VersionVector& gc_watermark);
+  // Begins a round, or continues a suspended one towards its original end. `data` describes the snapshot.
+  // Errors: as for WatchPosition::CheckGcWatermark. REQUIRES: !IsInRound().
+  absl::Status Begin(std::unique_ptr<StoreReader> snapshot, const WatchedData& data);
   // Returns the next versions in ascending order of their counters, possibly none. The round ends with its
   // last chunk or with an error (DATA_LOSS). REQUIRES: IsInRound().
   absl::StatusOr<std::vector<KeyedVersion>> Next();
@@ -108,12 +93,24 @@ class ChangeFeed {
  private:
   const WatchScope scope_;
   ChangeFeedOptions options_;
-  VersionVector reached_;
-  std::optional<VersionVector> newest_read_;  // The `to` of the latest Begin.
-  VersionVector collected_before_;
-  bool is_filling_ = false;
+  WatchPosition position_;
+  std::optional<WatchedData> newest_read_;  // Of the latest Begin.
   std::unique_ptr<CatchUp> scan_;
 };
+
+// If the versions that a watcher has received form a state that the store has really had, returns the
+// wall-clock time of that state. `newest_read` describes the newest snapshot that the watcher's feed has read,
+// and `current` the node's current data.
+//
+// Suppose that a batch has set two keys, and a later write has overwritten one of them. The feed then skips
+// that half of the batch, so the watcher's copy is inconsistent until the later write is reported. The copy is
+// therefore consistent only once the feed has reported everything in its newest snapshot.
+//
+// Reads hide a value as soon as it expires, but its tombstone follows later, and not atomically with those of
+// other keys. So the state consists only of the values that have not expired at the returned time.
+std::optional<uint64_t> ConsistentUnixMs(const VersionVector& reached,
+                                         const std::optional<WatchedData>& newest_read,
+                                         const WatchedData& current);
 
 }  // namespace lamppost::kv
 

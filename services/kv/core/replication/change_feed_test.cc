@@ -55,8 +55,16 @@ class WatchedReplicator {
     return all;
   }
 
+  WatchedData data() const {
+    WatchedData data = {version_vector, version_vector, gc_watermark, unix_ms};
+    data.writes.RaiseAll(partially_synced);
+    return data;
+  }
+
   VersionVector version_vector;
+  VersionVector partially_synced;
   VersionVector gc_watermark;
+  uint64_t unix_ms = 0;
 
  private:
   testing::TableStore store_;
@@ -65,7 +73,7 @@ class WatchedReplicator {
 // Runs a whole round. Returns the events as "a1A b2A-", with a minus for each deletion.
 std::string Round(ChangeFeed* feed, const WatchedReplicator& replicator) {
   const absl::Status begun =
-      feed->Begin(replicator.Snapshot(), replicator.version_vector, replicator.gc_watermark);
+feed->Begin(replicator.Snapshot(), replicator.data());
   if (!begun.ok()) return ErrorReason(begun);
   std::string text;
   while (feed->IsInRound()) {
@@ -79,13 +87,20 @@ std::string Round(ChangeFeed* feed, const WatchedReplicator& replicator) {
   return text;
 }
 
+// Returns the position after a reconnection from `before` to `after`.
+absl::StatusOr<WatchPosition> Resume(const ChangeFeed& feed, const WatchedReplicator& before,
+                                     const WatchedReplicator& after) {
+  const ResumePoint point = ResumePointOf(feed.position(), before.data());
+  return StartWatch({point.session, DecodeResumeToken(EncodeResumeToken(point.token)).value()}, after.data());
+}
+
 TEST(ChangeFeed, ReportsEachNewVersionOnce) {
   WatchedReplicator replicator;
-  ChangeFeed feed({}, {}, {}, {});
-  EXPECT_FALSE(feed.IsBehind(replicator.version_vector));
+  ChangeFeed feed({}, {});
+  EXPECT_FALSE(feed.IsBehind(replicator.data()));
   replicator.ApplyAndCover(Write("a", 1, kA));
   replicator.ApplyAndCover(Write("b", 2, kB));
-  EXPECT_TRUE(feed.IsBehind(replicator.version_vector));
+  EXPECT_TRUE(feed.IsBehind(replicator.data()));
   EXPECT_EQ(Round(&feed, replicator), "a1A b2B");
   EXPECT_EQ(feed.reached(), replicator.version_vector);
   EXPECT_EQ(Round(&feed, replicator), "");
@@ -97,26 +112,28 @@ TEST(ChangeFeed, IsConsistentOnlyOnceItHasReportedItsNewestSnapshot) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("first", 1, kA));
   for (const char* key : {"cert", "key"}) replicator.ApplyAndCover(Write(key, 2, kA));
-  ChangeFeed feed({}, {}, {}, {}, {.events_max = 1});
-  EXPECT_FALSE(feed.IsConsistent(replicator.version_vector));
-  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
+  ChangeFeed feed({}, {}, {.events_max = 1});
+  EXPECT_FALSE(feed.ConsistentAt(replicator.data()));
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.data()).ok());
   while (feed.Next().value().empty()) continue;
-  EXPECT_FALSE(feed.IsConsistent(replicator.version_vector));
+  EXPECT_FALSE(feed.ConsistentAt(replicator.data()));
 
   feed.Suspend();
   replicator.ApplyAndCover(Write("key", 3, kA));
   EXPECT_EQ(Round(&feed, replicator), "cert2A");
-  EXPECT_FALSE(feed.IsConsistent(replicator.version_vector)) << "the round has ended with half of a batch";
+  EXPECT_FALSE(feed.ConsistentAt(replicator.data())) << "the round has ended with half of a batch";
+  replicator.unix_ms = 1000;
   EXPECT_EQ(Round(&feed, replicator), "key3A");
   replicator.ApplyAndCover(Write("later", 4, kA));
-  EXPECT_TRUE(feed.IsConsistent(replicator.version_vector)) << "a busy store must not prevent the mark";
+  replicator.unix_ms = 2000;
+  EXPECT_EQ(feed.ConsistentAt(replicator.data()), 1000u) << "a busy store must not prevent the mark";
 }
 
 TEST(ChangeFeed, ContinuesFromAGivenSession) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("a", 1, kA));
   replicator.ApplyAndCover(Write("b", 2, kA));
-  ChangeFeed feed({}, {{kA, 1}}, {}, {});
+  ChangeFeed feed({}, {{{kA, 1}}});
   EXPECT_EQ(Round(&feed, replicator), "b2A");
 }
 
@@ -126,11 +143,11 @@ TEST(ChangeFeed, ReportsOnlyKeysInItsScope) {
     replicator.ApplyAndCover(Write(key, replicator.version_vector.At(kA) + 1, kA));
   }
   replicator.ApplyAndCover(Write(std::string("\0member", 7), 5, kA));
-  ChangeFeed prefix({"ab", std::nullopt}, {}, {}, {});
+  ChangeFeed prefix({"ab", std::nullopt}, {});
   EXPECT_EQ(Round(&prefix, replicator), "ab2A abc3A");
-  ChangeFeed one({"", "ab"}, {}, {}, {});
+  ChangeFeed one({"", "ab"}, {});
   EXPECT_EQ(Round(&one, replicator), "ab2A");
-  ChangeFeed all({}, {}, {}, {});
+  ChangeFeed all({}, {});
   EXPECT_EQ(Round(&all, replicator), "a1A ab2A abc3A b4A");
 }
 
@@ -138,7 +155,7 @@ TEST(ChangeFeed, ReportsAVersionOnceTheVersionVectorCoversIt) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("a", 1, kA));
   replicator.Apply(Write("b", 7, kB));
-  ChangeFeed feed({}, {}, {}, {});
+  ChangeFeed feed({}, {});
   EXPECT_EQ(Round(&feed, replicator), "a1A");
   replicator.version_vector.Raise(kB, 7);
   EXPECT_EQ(Round(&feed, replicator), "b7B");
@@ -149,8 +166,8 @@ TEST(ChangeFeed, ContinuesASuspendedRound) {
   for (uint64_t i = 1; i <= 6; ++i) replicator.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
   ChangeFeedOptions options;
   options.events_max = 2;
-  ChangeFeed feed({}, {}, {}, {}, options);
-  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
+  ChangeFeed feed({}, {}, options);
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.data()).ok());
   ASSERT_EQ(feed.Next()->size(), 2u);
   EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
   feed.Suspend();
@@ -169,8 +186,8 @@ TEST(ChangeFeed, SuspendedRoundSurvivesTheTrimmingOfTheLog) {
     ChangeFeedOptions options;
     options.visits_max = 3;
     options.events_max = 2;
-    ChangeFeed feed({"k", std::nullopt}, {}, {}, {}, options);
-    ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
+    ChangeFeed feed({"k", std::nullopt}, {}, options);
+    ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.data()).ok());
     std::string events;
     for (int step = 0; step < steps; ++step) {
       const std::vector<KeyedVersion> chunk = feed.Next().value();
@@ -194,8 +211,8 @@ TEST(ChangeFeed, SessionContainsOnlyCountersOfWrites) {
   replicator.ApplyAndCover(Write("c", 9, kA));
   ChangeFeedOptions options;
   options.events_max = 1;
-  ChangeFeed feed({}, {}, {}, {}, options);
-  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
+  ChangeFeed feed({}, {}, options);
+  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.data()).ok());
   ASSERT_TRUE(feed.Next().ok());
   EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
   ASSERT_TRUE(feed.Next().ok());
@@ -206,29 +223,58 @@ TEST(ChangeFeed, FailsIfAnUnreportedTombstoneWasCollected) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("a", 5, kA));
   replicator.gc_watermark = {{kA, 3}};
-  ChangeFeed before({}, {{kA, 2}}, replicator.version_vector, replicator.gc_watermark);
-  EXPECT_EQ(before.CheckGcWatermark(replicator.gc_watermark).code(), absl::StatusCode::kOutOfRange);
+  EXPECT_EQ(StartWatch({{{kA, 2}}}, replicator.data()).status().code(), absl::StatusCode::kOutOfRange);
+  ChangeFeed before({}, {{{kA, 2}}});
   EXPECT_EQ(Round(&before, replicator), "WATCH_TOO_OLD");
-  ChangeFeed of_another_incarnation({}, {{kB, 9}}, replicator.version_vector, replicator.gc_watermark);
+  ChangeFeed of_another_incarnation({}, {{{kB, 9}}});
   EXPECT_EQ(Round(&of_another_incarnation, replicator), "WATCH_TOO_OLD");
-  ChangeFeed level({}, {{kA, 3}}, replicator.version_vector, replicator.gc_watermark);
+  ChangeFeed level({}, {{{kA, 3}}});
   EXPECT_EQ(Round(&level, replicator), "a5A");
 }
 
-// A watch from the beginning is not affected by tombstones that were collected before it, only by later ones.
-TEST(ChangeFeed, NewWatchFailsOnlyForTombstonesCollectedLater) {
-  WatchedReplicator replicator;
-  for (uint64_t i = 1; i <= 6; ++i) replicator.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
-  replicator.gc_watermark = {{kA, 4}};
-  ChangeFeedOptions options;
-  options.events_max = 2;
-  ChangeFeed feed({}, {}, replicator.version_vector, replicator.gc_watermark, options);
-  ASSERT_TRUE(feed.Begin(replicator.Snapshot(), replicator.version_vector, replicator.gc_watermark).ok());
-  ASSERT_TRUE(feed.Next().ok());
-  feed.Suspend();
-  EXPECT_TRUE(feed.CheckGcWatermark(replicator.gc_watermark).ok());
-  replicator.gc_watermark.Raise(kA, 5);
-  EXPECT_EQ(ErrorReason(feed.CheckGcWatermark(replicator.gc_watermark)), "WATCH_TOO_OLD");
+// A listing of six keys that has reported the first two.
+class ListingTest : public ::testing::Test {
+ protected:
+  ListingTest() {
+    for (uint64_t i = 1; i <= 6; ++i) replicator_.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
+    feed_.emplace(WatchScope(), StartWatch({}, replicator_.data()).value(), ChangeFeedOptions{.events_max = 2});
+    EXPECT_TRUE(feed_->Begin(replicator_.Snapshot(), replicator_.data()).ok());
+    EXPECT_EQ(feed_->Next()->size(), 2u);
+    feed_->Suspend();
+  }
+
+  WatchedReplicator replicator_;
+  std::optional<ChangeFeed> feed_;
+};
+
+TEST_F(ListingTest, NeedsNoTombstoneOfItsFirstSnapshot) {
+  replicator_.gc_watermark = {{kA, 6}};
+  EXPECT_TRUE(Resume(*feed_, replicator_, replicator_).ok());
+  EXPECT_EQ(Round(&*feed_, replicator_), "k33A k44A k55A k66A");
+  EXPECT_EQ(EncodeResumeToken(ResumePointOf(feed_->position(), replicator_.data()).token), "");
+}
+
+TEST_F(ListingTest, FailsIfALaterTombstoneIsCollected) {
+  replicator_.version_vector = replicator_.gc_watermark = {{kA, 7}};
+  EXPECT_EQ(ErrorReason(Resume(*feed_, replicator_, replicator_).status()), "WATCH_TOO_OLD");
+  EXPECT_EQ(Round(&*feed_, replicator_), "WATCH_TOO_OLD");
+}
+
+// The listing may have skipped a version that one of these writes has overwritten.
+TEST_F(ListingTest, ResumesInAPairOnlyOnANodeWithThePendingWrites) {
+  WatchedData data = replicator_.data();
+  EXPECT_EQ(ResumePointOf(feed_->position(), data).Required(), (VersionVector{{kA, 6}}));
+  data.is_of_pair = false;
+  EXPECT_EQ(ResumePointOf(feed_->position(), data).Required(), (VersionVector{{kA, 2}}));
+}
+
+// That node may report a value that one of the missing writes deletes.
+TEST_F(ListingTest, NeedsTheTombstonesThatALaterNodeWasMissing) {
+  WatchedReplicator behind;
+  behind.version_vector = {{kA, 4}};
+  const WatchPosition position = Resume(*feed_, replicator_, behind).value();
+  EXPECT_TRUE(position.CheckGcWatermark({{kA, 4}}).ok());
+  EXPECT_EQ(ErrorReason(position.CheckGcWatermark({{kA, 5}})), "WATCH_TOO_OLD");
 }
 
 // The node may still hold keys that were deleted elsewhere, and would later drop them without a watch event.
@@ -236,11 +282,34 @@ TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsFilling) {
   WatchedReplicator replicator;
   replicator.ApplyAndCover(Write("a", 2, kA));
   replicator.gc_watermark = {{kA, 2}, {kB, 4}};
-  ChangeFeed feed({}, {}, replicator.version_vector, replicator.gc_watermark);
-  EXPECT_EQ(Round(&feed, replicator), "FILLING");
+  EXPECT_EQ(ErrorReason(StartWatch({}, replicator.data()).status()), "FILLING");
   replicator.version_vector.Raise(kB, 4);
-  ChangeFeed later({}, {}, replicator.version_vector, replicator.gc_watermark);
+  ChangeFeed later({}, StartWatch({}, replicator.data()).value());
   EXPECT_EQ(Round(&later, replicator), "a2A");
+}
+
+TEST(ChangeFeed, ReportsPartiallySyncedWritesOnceButKeepsThemOutOfTheSession) {
+  WatchedReplicator replicator;
+  replicator.ApplyAndCover(Write("a", 1, kA));
+  replicator.Apply(Write("b", 7, kB));
+  replicator.partially_synced = {{kB, 7}};
+  ChangeFeed feed({}, {});
+  EXPECT_EQ(Round(&feed, replicator), "a1A b7B");
+  EXPECT_EQ(ResumePointOf(feed.position(), replicator.data()).session, (VersionVector{{kA, 1}}));
+
+  WatchedReplicator other;
+  other.ApplyAndCover(Write("a", 1, kA));
+  EXPECT_EQ(ErrorReason(Resume(feed, replicator, other).status()), "SESSION_LOST");
+  other.Apply(Write("b", 7, kB));
+  other.ApplyAndCover(Write("c", 8, kB));
+  ChangeFeed resumed({}, Resume(feed, replicator, other).value());
+  EXPECT_EQ(Round(&resumed, other), "c8B");
+}
+
+TEST(ChangeFeed, RejectsAMalformedResumeToken) {
+  const std::string token = EncodeResumeToken({{{kA, 3}}, {{kB, 4}}});
+  for (const std::string& bad : {token + "x", token.substr(0, token.size() - 1), std::string(1 << 20, '\1')})
+    EXPECT_EQ(ErrorReason(DecodeResumeToken(bad).status()), "SESSION_INVALID");
 }
 
 TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
@@ -248,8 +317,8 @@ TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
   store.Stage("x", Write("x", 1, kA).version);
   store.Commit();
   store.Tamper(Space::kData, "x", "no version");
-  ChangeFeed feed({}, {}, {}, {});
-  ASSERT_TRUE(feed.Begin(store.storage.Snapshot(), {{kA, 1}}, {}).ok());
+  ChangeFeed feed({}, {});
+  ASSERT_TRUE(feed.Begin(store.storage.Snapshot(), {{{kA, 1}}, {{kA, 1}}, {}}).ok());
   EXPECT_EQ(feed.Next().status().code(), absl::StatusCode::kDataLoss);
   EXPECT_FALSE(feed.IsInRound());
 }
@@ -285,7 +354,7 @@ class MovingWatcher {
       }
     }
     for (size_t i = 0; i < kReplicas; ++i) Deliver(i, pending_[i].size());
-    while (!failed_ && (feed_->IsInRound() || feed_->IsBehind(replicas_[at_].version_vector))) ReadEvents();
+    while (!failed_ && (feed_->IsInRound() || feed_->IsBehind(replicas_[at_].data()))) ReadEvents();
     EXPECT_EQ(view_, replicas_[at_].Everything());
     EXPECT_EQ(feed_->reached(), replicas_[at_].version_vector);
   }
@@ -298,7 +367,7 @@ class MovingWatcher {
     options.events_max = 1 + random_() % 4;
     options.visits_max = 1 + random_() % 8;
     options.search_bytes_max = random_() % 400;
-    feed_ = std::make_unique<ChangeFeed>(WatchScope{}, from, VersionVector(), VersionVector(), options);
+    feed_ = std::make_unique<ChangeFeed>(WatchScope{}, WatchPosition{from}, options);
   }
 
   void WriteSomething() {
@@ -340,7 +409,7 @@ class MovingWatcher {
   void ReadEvents() {
     const WatchedReplicator& replicator = replicas_[at_];
     if (!feed_->IsInRound()) {
-      ASSERT_TRUE(feed_->Begin(replicator.Snapshot(), replicator.version_vector, {}).ok());
+      ASSERT_TRUE(feed_->Begin(replicator.Snapshot(), replicator.data()).ok());
     }
     const auto events = feed_->Next();
     ASSERT_TRUE(events.ok()) << events.status();

@@ -28,6 +28,7 @@ class ReplicatorView {
   Readiness readiness() const { return parts_.readiness(); }
   bool IsFilling() const { return parts_.IsFilling(); }
   std::optional<absl::Status> WriteRefusal() const { return parts_.WriteRefusal(); }
+  uint64_t group_unix_ms() const { return parts_.group.unix_ms; }  // The wall clock of the latest group.
   // Returns how long the host should wait before the first group. After a crash, a hybrid clock resumes up to
   // a second ahead of the wall clock. Until the wall clock catches up, this node's writes would win against
   // later writes of other nodes.

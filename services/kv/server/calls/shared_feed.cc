@@ -21,7 +21,7 @@ std::optional<std::string> StoredPrefixOf(const WatchScope& scope) {
 
 absl::Status CompleteWatched(const StoreReader& snapshot, uint64_t chunk_bytes, bool wants_values,
                              KeyedVersion* entry) {
-  constexpr uint64_t kChunkBytesMax = uint64_t{1} << 20;
+  constexpr uint64_t kChunkBytesMax = uint64_t{16} << 20;
   return CompleteHeader(snapshot, entry->key, {.fields = wants_values && chunk_bytes < kChunkBytesMax},
                         &entry->version);
 }
@@ -81,13 +81,13 @@ void SharedFeed::ForEachWatcher(absl::string_view key, absl::FunctionRef<void(Wa
   }
 }
 
-bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
-                       const VersionVector& gc_watermark) {
+bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const WatchedData& data) {
+  newest_read_ = data;
   if (watchers_.empty()) {
-    reached_ = to;
+    reached_ = data.writes;
     return true;
   }
-  if (!gc_watermark.IsCoveredBy(reached_)) return false;
+  if (!data.gc_watermark.IsCoveredBy(reached_)) return false;
   CatchUpOptions options;
   options.wants = [this](absl::string_view key) {
     bool is_wanted = false;
@@ -104,7 +104,7 @@ bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVecto
   options.entries_max = options_.events_max;
   options.visits_max = options_.visits_max;
   options.search_bytes_max = options_.search_bytes_max;
-  scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, to, std::move(options));
+  scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, data.writes, std::move(options));
   return true;
 }
 

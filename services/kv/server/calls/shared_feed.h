@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -22,8 +23,8 @@
 
 namespace lamppost::kv {
 
-// Lets a chunk of a watch show a collection, as CompleteHeader does. One event can change many maps, so a
-// large chunk gets no further fields.
+// Lets a chunk of a watch show a collection, as CompleteHeader does. One small event can change thousands of
+// large maps, so a chunk gets no further fields once it is as large as the largest ordinary request.
 absl::Status CompleteWatched(const StoreReader& snapshot, uint64_t chunk_bytes, bool wants_values,
                              KeyedVersion* entry);
 
@@ -47,8 +48,13 @@ class SharedFeed {
   SharedFeed& operator=(const SharedFeed&) = delete;
 
   bool IsInRound() const { return scan_ != nullptr; }
-  // Whether there is anything to scan if this is the node's version vector.
-  bool IsBehind(const VersionVector& version_vector) const { return !version_vector.IsCoveredBy(reached_); }
+  // Whether there is anything to scan, given the node's current data.
+  bool IsBehind(const WatchedData& data) const { return !data.writes.IsCoveredBy(reached_); }
+  // As ChangeFeed::ConsistentAt, for all watchers. They join only at the beginning of a round, so all of them
+  // have read the same snapshot.
+  std::optional<uint64_t> ConsistentAt(const WatchedData& data) const {
+    return ConsistentUnixMs(reached_, newest_read_, data);
+  }
   // Whether a watch that has reached this vector can follow the next round.
   bool Admits(const VersionVector& reached) const;
 
@@ -62,8 +68,7 @@ class SharedFeed {
 
   // As ChangeFeed::Begin. Without watchers, the round ends at once. Returns false if the feed has missed
   // collected tombstones. After that, and after an error of Next, all watchers must leave before a Reset.
-  bool Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
-             const VersionVector& gc_watermark);
+  bool Begin(std::unique_ptr<StoreReader> snapshot, const WatchedData& data);
   // Scans the next chunk. Returns the events of the watchers that it concerns. Errors: DATA_LOSS.
   absl::StatusOr<absl::flat_hash_map<WatcherId, Events>> Next();
 
@@ -84,6 +89,7 @@ class SharedFeed {
   Index by_prefix_;
   std::map<size_t, size_t> prefix_lengths_;  // The number of watchers in by_prefix_ for each length.
   VersionVector reached_;
+  std::optional<WatchedData> newest_read_;  // Of the latest Begin.
   std::unique_ptr<CatchUp> scan_;
   std::vector<KeyedVersion> entries_;  // Of the latest chunk. All watchers share them.
 };

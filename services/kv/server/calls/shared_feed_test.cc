@@ -29,7 +29,7 @@ class SharedFeedTest : public testing::PartsTest {
     Commit();
   }
   bool Begin(const VersionVector& gc_watermark = {}) {
-    return feed_.Begin(storage_.Snapshot(), data_.version_vector(), gc_watermark);
+    return feed_.Begin(storage_.Snapshot(), {data_.version_vector(), data_.version_vector(), gc_watermark});
   }
   KeysByWatcher Round() {
     EXPECT_TRUE(Begin());
@@ -75,8 +75,8 @@ TEST_F(SharedFeedTest, WatcherCanContinueAloneFromBeforeItsEvents) {
   ASSERT_TRUE(feed_.Next().ok());
   const SharedFeed::Events missed = feed_.Next()->at(1);
   EXPECT_FALSE(feed_.Admits(feed_.ReachedBy(1))) << "the round has not ended";
-  ChangeFeed own(Prefix(""), missed.before, {}, {});
-  ASSERT_TRUE(own.Begin(storage_.Snapshot(), data_.version_vector(), {}).ok());
+  ChangeFeed own(Prefix(""), {missed.before});
+  ASSERT_TRUE(own.Begin(storage_.Snapshot(), {data_.version_vector(), data_.version_vector(), {}}).ok());
   const std::vector<KeyedVersion> rest = own.Next().value();
   ASSERT_EQ(rest.size(), 2u);
   EXPECT_EQ(rest[0].key, "b");

@@ -145,6 +145,9 @@ absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request) {
     absl::StatusOr<VersionVector> from = FromProto(request.session());
     if (!from.ok()) return from.status();
     spec.from = *std::move(from);
+    absl::StatusOr<ResumeToken> token = DecodeResumeToken(request.resume_token());
+    if (!token.ok()) return token.status();
+    spec.token = *std::move(token);
   }
   if (request.has_progress_interval()) {
     const absl::StatusOr<uint64_t> interval_ms = ReadProgressInterval(request.progress_interval());
@@ -251,54 +254,53 @@ void WatchPump::AddNewWatches() {
     is_draining_ = draining_;
   }
   has_watches_.store(!watches_.empty() || !taken.empty(), std::memory_order_relaxed);
-  // A watch with an empty session does not need tombstones that are already collected.
   const View view = version_vector_->NowWithData();
-  if (watches_.empty()) shared_feed_.Reset(*view.last_writes);
+  if (watches_.empty()) shared_feed_.Reset(view.watched->writes);
   for (auto& [spec, stream] : taken) {
     ++last_id_;
     Watch& watch = watches_[last_id_];
     watch.id = last_id_;
-    watch.feed = std::make_unique<ChangeFeed>(
-        spec.scope, spec.from ? view.floors->Expand(*spec.from) : *view.last_writes, *view.committed,
-        *view.gc_watermark, FeedOptionsFor(spec, options_.feed));
+    const absl::StatusOr<WatchPosition> start =
+        spec.from ? StartWatch({view.floors->Expand(*spec.from), spec.token}, *view.watched)
+                  : WatchPosition{view.watched->writes};
+    if (start.ok()) watch.listed = start->listed;
+    watch.feed = std::make_unique<ChangeFeed>(spec.scope, start.value_or(WatchPosition()),
+                                              FeedOptionsFor(spec, options_.feed));
     watch.spec = std::move(spec);
     watch.stream = std::move(stream);
-    if (absl::Status status = watch.feed->CheckGcWatermark(*view.gc_watermark); !status.ok()) {
-      watch.stream->End(status);
-    }
+    if (!start.ok()) watch.stream->End(start.status());
   }
 }
 
 void WatchPump::Unfollow(Watch* watch, VersionVector reached) {
   shared_feed_.Leave(watch->id);
-  // Without a GC watermark, the feed counts every collected tombstone beyond `reached` as missed.
-  watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, std::move(reached), VersionVector(),
-                                             VersionVector(), FeedOptionsFor(watch->spec, options_.feed));
+  watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, WatchPosition{std::move(reached), watch->listed},
+                                             FeedOptionsFor(watch->spec, options_.feed));
 }
 
 void WatchPump::ResetSharedFeed(const View& view) {
   for (auto& [id, watch] : watches_) {
     if (watch.feed == nullptr) Unfollow(&watch, shared_feed_.ReachedBy(id));
   }
-  shared_feed_.Reset(*view.last_writes);
+  shared_feed_.Reset(view.watched->writes);
 }
 
 void WatchPump::BeginSharedRound(const View& view) {
   for (auto& [id, watch] : watches_) {
     if (watch.feed == nullptr || watch.feed->IsInRound()) continue;
     const VersionVector& reached = watch.feed->reached();
-    if (!shared_feed_.Admits(reached) || !view.gc_watermark->IsCoveredBy(reached)) continue;
+    if (!shared_feed_.Admits(reached) || !view.watched->gc_watermark.IsCoveredBy(reached)) continue;
     shared_feed_.Join(id, watch.spec.scope, reached,
                       watch.spec.content == WatchSpec::Content::kKeysAndValues);
     watch.feed = nullptr;
   }
-  if (!shared_feed_.Begin(view.data->Snapshot(), *view.last_writes, *view.gc_watermark))
+  if (!shared_feed_.Begin(view.data->Snapshot(), *view.watched))
     ResetSharedFeed(view);
 }
 
 WatchPump::Visit WatchPump::ServeWatchers(const View& view, uint64_t now_ms) {
   if (!shared_feed_.IsInRound()) {
-    if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.last_writes)) return Visit::kIdle;
+    if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.watched)) return Visit::kIdle;
     BeginSharedRound(view);
   }
   shared_round_due_ms_ = now_ms + options_.round_gap_ms;
@@ -325,33 +327,43 @@ void WatchPump::Send(Watch* watch, std::vector<KeyedVersion> versions, const Vie
   if (absl::Status status = CheckSource(watch->spec); !status.ok()) return watch->stream->End(status);
   std::erase_if(versions, [&](const KeyedVersion& entry) { return watch->emptied.IsRepetition(entry); });
   const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
-  v1::WatchResponse message = WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content);
-  watch->is_marked = MayMark(*watch, view) || (watch->is_marked && versions.empty());
-  message.set_consistent(watch->is_marked);
+  // The floors also cover the last counters of finished incarnations, which would otherwise stay in the token.
+  const ResumePoint point = ResumePointOf({view.floors->Expand(reached), watch->listed}, *view.watched);
+  v1::WatchResponse message = WatchAnswer(versions, view.floors->Shorten(point.session), watch->spec.content);
+  message.set_resume_token(EncodeResumeToken(point.token));
+  if (!point.token.beyond_session.empty()) {
+    for (v1::WatchEvent& event : *message.mutable_events())
+      event.set_beyond_session(!point.session.Covers(lamppost::FromProto(event.version())));
+  }
+  // A message without events leaves a consistent copy as it is.
+  const std::optional<uint64_t> unix_ms = ConsistentAt(*watch, view);
+  if (unix_ms || !versions.empty()) watch->marked_unix_ms = unix_ms;
+  if (watch->marked_unix_ms) {
+    message.set_consistent(true);
+    ToProto(*watch->marked_unix_ms, message.mutable_consistent_at());
+  }
   watch->stream->Send(std::move(message));
   watch->message_sent_ms = now_ms;
   watch->message_due_ms = now_ms + watch->spec.progress_interval_ms;
 }
 
-// A shared round reads a single snapshot, and a watch joins only at the beginning of a round.
-bool WatchPump::MayMark(const Watch& watch, const View& view) const {
-  if (!watch.spec.marks_consistency) return false;
-  return watch.feed ? watch.feed->IsConsistent(*view.last_writes) : !shared_feed_.IsInRound();
+std::optional<uint64_t> WatchPump::ConsistentAt(const Watch& watch, const View& view) const {
+  return watch.feed ? watch.feed->ConsistentAt(*view.watched) : shared_feed_.ConsistentAt(*view.watched);
 }
 
 bool WatchPump::IsMessageDue(const Watch& watch, const View& view, uint64_t now_ms) const {
-  return now_ms >= watch.message_due_ms || (!watch.is_marked && MayMark(watch, view));
+  return now_ms >= watch.message_due_ms || (!watch.marked_unix_ms && ConsistentAt(watch, view));
 }
 
 // A watch that the shared feed admits waits for the next shared round.
 bool WatchPump::IsBehind(const Watch& watch, const View& view) const {
-  return watch.feed != nullptr && watch.feed->IsBehind(*view.last_writes) &&
+  return watch.feed != nullptr && watch.feed->IsBehind(*view.watched) &&
          !shared_feed_.Admits(watch.feed->reached());
 }
 
 absl::Status WatchPump::BeginRound(Watch* watch, const View& view, uint64_t now_ms) {
   watch->round_began_ms = now_ms;
-  return watch->feed->Begin(view.data->Snapshot(), *view.last_writes, *view.gc_watermark);
+  return watch->feed->Begin(view.data->Snapshot(), *view.watched);
 }
 
 // Handles a watch whose caller has not read the previous message or has disconnected.
@@ -418,7 +430,7 @@ WatchPump::Visit WatchPump::ServeAll() {
   const uint64_t now_ms = MonotonicMs();
   Visit all = ServeWatchers(view, now_ms);
   due_ms_ =
-      shared_feed_.IsBehind(*view.last_writes) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
+      shared_feed_.IsBehind(*view.watched) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
   if (shared_feed_.IsInRound()) due_ms_ = now_ms;
   search_bytes_ = 0;
   for (const auto& [id, watch] : watches_) search_bytes_ += watch.feed ? watch.feed->search_bytes() : 0;
@@ -435,7 +447,7 @@ WatchPump::Visit WatchPump::ServeAll() {
     }
   }
   // Releases the snapshot, because the pump now sleeps until the next watch.
-  if (watches_.empty()) shared_feed_.Reset(*view.last_writes);
+  if (watches_.empty()) shared_feed_.Reset(view.watched->writes);
   return all;
 }
 
@@ -529,7 +541,6 @@ void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<Wa
   const absl::StatusOr<RouteVersion> route_version = node_context_->CheckPrimary(Need::kValues);
   if (!route_version.ok()) return stream->End(route_version.status());
   if (!*route_version) return AwaitSession(std::move(spec), deadline, std::move(stream));
-  spec.marks_consistency = true;
   spec.check_source = [route = &node_context_->driver()->route(), version = **route_version] {
     return route->version() == version ? absl::OkStatus() : NoPrimary("this node is no longer the primary");
   };
@@ -541,7 +552,7 @@ void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<Wa
 
 void WatchService::AwaitSession(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream) {
   if (absl::Status status = node_context_->CheckReadable(); !status.ok()) return stream->End(status);
-  const VersionVector session = spec.from ? *spec.from : VersionVector();
+  const VersionVector session = spec.from ? ResumePoint{*spec.from, spec.token}.Required() : VersionVector();
   const auto next = [this, spec = std::move(spec), stream](const absl::Status& status) {
     if (!status.ok()) return stream->End(status);
     pump_.Add(spec, stream);

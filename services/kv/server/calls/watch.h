@@ -102,9 +102,9 @@ struct WatchSpec {
 
   WatchScope scope;
   std::optional<VersionVector> from;  // The session. Unset: only new changes are reported.
+  ResumeToken token;                  // Of the same message as `from`.
   uint64_t progress_interval_ms = kProgressIntervalDefaultMs;
   Content content = Content::kKeysAndValues;
-  bool marks_consistency = false;  // See WatchResponse.consistent.
   // If set, the watch ends once it returns an error. The pump calls it after reading each message's data.
   std::function<absl::Status()> check_source = nullptr;
 };
@@ -182,7 +182,9 @@ class WatchPump {
     std::shared_ptr<WatchStream> stream;
     std::unique_ptr<ChangeFeed> feed;  // Null while the watch follows the shared feed.
     EmptiedKeys emptied;
-    bool is_marked = false;  // The latest message was marked as consistent.
+    VersionVector listed;  // As in WatchPosition.
+    // If the latest message was marked as consistent, the time of the state in the caller's copy.
+    std::optional<uint64_t> marked_unix_ms;
     uint64_t round_began_ms = 0;
     uint64_t round_due_ms = 0;
     uint64_t message_sent_ms = 0;
@@ -210,8 +212,8 @@ class WatchPump {
   absl::Status BeginRound(Watch* watch, const View& view, uint64_t now_ms);
   absl::StatusOr<std::vector<KeyedVersion>> NextOf(ChangeFeed* feed);
   void Send(Watch* watch, std::vector<KeyedVersion> versions, const View& view, uint64_t now_ms);
-  // Whether a message that is sent now leaves the caller with a consistent copy, and may say so.
-  bool MayMark(const Watch& watch, const View& view) const;
+  // As ChangeFeed::ConsistentAt, for the feed that the watch follows.
+  std::optional<uint64_t> ConsistentAt(const Watch& watch, const View& view) const;
   // Whether the watch needs a message even if there are no events.
   bool IsMessageDue(const Watch& watch, const View& view, uint64_t now_ms) const;
   // Whether the watch needs a new round of its own.

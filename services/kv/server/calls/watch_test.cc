@@ -65,6 +65,9 @@ TEST(WatchRequest, RejectsInvalidScopesAndSessions) {
   request.clear_prefix();
   request.mutable_session()->add_version_vector();
   EXPECT_EQ(ReasonOf(request), "SESSION_INVALID");
+  request.mutable_session()->Clear();
+  request.set_resume_token("no token");
+  EXPECT_EQ(ReasonOf(request), "SESSION_INVALID");
 }
 
 TEST(WatchRequest, RejectsAProgressIntervalOutOfRange) {
@@ -146,8 +149,13 @@ class WatchFloorTest : public testing::PartsTest {
     const Operation record = floors.NewRecord(testing::kA, {{testing::kB, 1}});
     floors.OnRecord(record.key, {{3, testing::kA}, testing::ValuePutBy(record), {}, {}});
     published_.SetLists(floors, store_.state().dictionary.origins);
-    published_.SetLastWrites(store_.state().version_vector, {std::shared_ptr<void>(), store_.storage()});
-    published_.Publish(store_.state().version_vector);
+    Publish(/*gc_watermark=*/{});
+  }
+
+  void Publish(const VersionVector& gc_watermark) {
+    const VersionVector& writes = store_.state().version_vector;
+    published_.SetLastWrites(writes, {std::shared_ptr<void>(), store_.storage()}, {writes, writes, gc_watermark});
+    published_.Publish(writes);
   }
 
   // Returns the keys that a watch from the session reports, up to "after". Sets reached_.
@@ -189,7 +197,7 @@ TEST_F(WatchFloorTest, ReportsThoseWritesIfTheSessionIsOlderThanTheFloorRecord) 
 
 // Otherwise, every watch would fail once a tombstone of a finished incarnation has been collected.
 TEST_F(WatchFloorTest, AShortSessionCoversTheCollectedTombstonesOfItsFloor) {
-  published_.SetGcWatermark({{testing::kB, 1}});
+  Publish(/*gc_watermark=*/{{testing::kB, 1}});
   EXPECT_EQ(KeysAfter({{testing::kA, 3}}), std::vector<std::string>{"after"});
 }
 

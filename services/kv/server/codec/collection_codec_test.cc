@@ -97,7 +97,7 @@ class CollectionCallsTest : public testing::TransactionTest {
   std::vector<v1::WatchResponse> Watch() {
     SharedFeed feed{ChangeFeedOptions()};
     feed.Join(1, {}, {});
-    EXPECT_TRUE(feed.Begin(cluster_.disk(0).Snapshot(), cluster_.replicator(0).data().LastWrites(), {}));
+    EXPECT_TRUE(feed.Begin(cluster_.disk(0).Snapshot(), WatchedDataOf(cluster_.replicator(0))));
     std::vector<v1::WatchResponse> messages;
     while (feed.IsInRound()) {
       auto events = feed.Next();
@@ -218,16 +218,18 @@ TEST_F(CollectionCallsTest, ScansAndWatchesShowSmallMapsAndSummarizeOtherCollect
 TEST_F(CollectionCallsTest, TheFieldsOfMapsCountTowardsTheSizeOfAWatchMessage) {
   const std::string put = absl::StrCat("put { key: 'f' value { text: '", std::string(600'000, 'v'), "' } }");
   v1::WriteRequest batch;
-  for (const char* key : {"a", "b", "c", "d"}) {
+  for (int key = 0; key < 32; ++key) {
     EXPECT_EQ(Write(absl::StrCat("update_map { key: '", key, "' ", put, " }")), "");
     batch.MergeFrom(FromText<v1::WriteRequest>(
         absl::StrCat("operations { update_map { key: '", key, "' increment { key: 'n' value: 1 } } }")));
   }
-  EXPECT_EQ(Watch().size(), 4u);
+  EXPECT_EQ(Watch().size(), 32u);
   EXPECT_EQ(Write(batch), "");
   const v1::WatchResponse message = Watch().at(0);
-  EXPECT_EQ(message.events_size(), 4);
-  EXPECT_LT(message.ByteSizeLong(), size_t{2} << 20);
+  EXPECT_EQ(message.events_size(), 32);
+  EXPECT_TRUE(message.events(26).value().has_map());
+  EXPECT_TRUE(message.events(31).value().has_collection());
+  EXPECT_LT(message.ByteSizeLong(), size_t{17} << 20);
 }
 
 TEST_F(CollectionCallsTest, ALoadIsAnOrdinaryOperationOfItsBatch) {
