@@ -46,7 +46,8 @@ Watcher::Watcher(Client* client, WatchOptions options)
       started_ms_(client->time().NowMs()),
       links_(MakeStreamLinks(client->options().nodes, client->options().credentials)),
       retry_(client->options().retry, CallKind::kRead, links_.size(), client->environment().random),
-      session_(options_.session) {
+      session_(options_.session),
+      resume_token_(options_.resume_token) {
   retry_.Begin(std::min(DeadlineMs(), started_ms_ + options_.first_answer_ms));
 }
 
@@ -80,6 +81,7 @@ kv::v1::WatchRequest Watcher::MakeRequest() {
   request.set_conflicts(options_.subject == WatchSubject::kConflicts);
   request.set_keys_only(options_.content == WatchContent::kKeysOnly);
   if (session_) *request.mutable_session() = *session_;
+  request.set_resume_token(resume_token_);
   SetTtl(options_.progress_interval_ms, request.mutable_progress_interval());
   return request;
 }
@@ -142,6 +144,7 @@ bool Watcher::Next() {
       if (call_->reader->Read(&message_)) {
         client_->mutable_clock()->Observe(message_.clock().counter());
         session_ = message_.session();
+        resume_token_ = message_.resume_token();
         if (client_->options().session) client_->options().session->Merge(*session_);
         has_answer_ = true;
         interrupted_ms_.reset();
@@ -224,7 +227,7 @@ kv::v1::Session SessionAfter(const kv::v1::Session& before, const kv::v1::WatchR
   kv::v1::Session done;
   for (size_t i = 0; i < events_done; ++i) {
     const clock::v1::Timestamp& version = message.events(static_cast<int>(i)).version();
-    if (version.counter() >= undone) continue;
+    if (version.counter() >= undone || message.events(static_cast<int>(i)).beyond_session()) continue;
     done.Clear();
     clock::v1::VersionVectorEntry* entry = done.add_version_vector();
     entry->mutable_origin()->set_node_id(version.node_id());

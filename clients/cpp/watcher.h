@@ -5,11 +5,14 @@
 //   if (!watcher.status().ok()) …
 //
 // No event is missed, and no version is delivered twice, regardless of the node. To resume later, store
-// message().session() and pass it as WatchOptions::session. To follow a scan, pass ScanIterator::session().
+// session() and resume_token() of message(), and pass both in WatchOptions. To follow a scan, pass
+// ScanIterator::session().
 //
 // With a pair, your copy of the keys is a state that the store has actually had only after a message with
 // consistent(), which may have no events. So buffer the events, and apply them when that message arrives.
-// Keep the buffered events if the watcher reconnects in the meantime, because it does not repeat them.
+// Keep the buffered events if the watcher reconnects in the meantime, because it does not repeat them. That
+// state does not include the values whose expires_at() is not after the message's consistent_at(). A large map
+// or set arrives without its fields; WatchEvent.value in kv_service.proto says how to fetch them.
 //
 // Each watcher has a connection of its own, so watches never delay the client's calls.
 //
@@ -62,6 +65,7 @@ struct WatchOptions {
   // watch keeps trying. May be empty.
   std::function<void(const absl::Status&)> on_stalled;
   int64_t stalled_ms = 5'000;
+  std::string resume_token;  // Of the message that `session` is from; see WatchRequest.
 };
 
 class Watcher {
@@ -114,6 +118,7 @@ class Watcher {
   const std::vector<std::unique_ptr<StreamLink>> links_;
   StreamRetry retry_;
   std::optional<kv::v1::Session> session_;
+  std::string resume_token_;
   kv::v1::WatchResponse message_;
   absl::Status status_;
   absl::Status connect_error_;             // Of the last attempt with enough time; OK if it reached a node.

@@ -61,6 +61,12 @@ TEST_F(SessionAfterTest, ExcludesAPartlyProcessedBatch) {
   EXPECT_EQ(After(2), "A6 ");
 }
 
+// No node could serve such a session.
+TEST_F(SessionAfterTest, ExcludesEventsBeyondTheSession) {
+  message_.mutable_events(0)->set_beyond_session(true);
+  EXPECT_EQ(After(1), "A5 ");
+}
+
 // Events may arrive late. The session keeps counters that are higher than those of the events.
 TEST_F(SessionAfterTest, KeepsHigherCountersOfTheEarlierSession) {
   kv::v1::Session before;

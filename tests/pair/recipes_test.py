@@ -208,6 +208,57 @@ class RecipesTest(PairTest):
             self.client.expire("settings/host", 0.1)
             self.skip_to({}, settings)
 
+    def test_the_copy_has_all_keys_of_an_expiring_batch_or_none(self):
+        [copies] = load("settings.py", "copies")
+        settings = copies(self.client, "batch/")
+        self.assertEqual(self.next_of(settings), {})
+        keys = {f"batch/{number}": "x" for number in range(1000)}
+        self.client.write(keys)
+        self.assertEqual(self.next_of(settings), keys)
+        self.client.write(keys, ttls_s=dict.fromkeys(keys, 0.2))
+        self.assertLessEqual({len(copy) for copy in self.skip_to({}, settings)}, {len(keys)})
+
+    def test_the_copy_has_the_fields_of_all_maps(self):
+        [copies] = load("settings.py", "copies")
+        maps = {f"maps/{number}": {"text": "x" * 1800} for number in range(1000)}
+        self.client.write(maps)
+        self.assertEqual({entry.key: entry.value for entry in next(
+            filter(None, self.client.watch("maps/", since=lamppost.Session())))}, maps)
+        maps["maps/large"] = {name: "x" * 600_000 for name in "abc"}
+        for name, value in maps["maps/large"].items():
+            self.client.update_map("maps/large", put={name: value})
+        self.assertTrue(self.next_of(copies(self.client, "maps/")) == maps)
+
+    def test_the_copy_fetches_no_map_that_is_newer_than_its_event(self):
+        [value_of] = load("settings.py", "value_of")
+        version = self.client.put("changing", {"field": "old"})
+        self.client.put("changing", {"field": "new"})
+        self.assertIsNone(value_of(self.client, lamppost.Entry("changing", lamppost.Collection("map", 1), version)))
+
+    def test_a_listing_survives_a_failover_after_old_tombstones_were_collected(self):
+        keys = [f"listed/{number}" for number in range(40)]
+        for key in keys:  # Too much for the buffers of a stream.
+            self.client.put(key, "x" * 1_000_000)
+        self.client.put("gone", "x")
+        self.client.delete("gone")
+        for node in self.nodes:
+            wait_for("the node to forget it", lambda: "tombstones" not in node.post("lamppost.kv.v1.KvService/Status"))
+        watch = self.client.watch("listed/", since=lamppost.Session())
+        changes = self.next_of(watch)
+        listed = [entry.key for entry in changes]
+        command = self.enterContext(subprocess.Popen(  # Uses the C++ library.
+            [PROGRAMS.cli, "--node", self.addresses, "--timeout", f"{TIMEOUT_S}s", "-o", "raw", "watch", "listed/",
+             "--from-beginning", "--limit", str(len(keys))], stdout=subprocess.PIPE, text=True))
+        self.addCleanup(command.kill)
+        lines = [command.stdout.readline()]
+        with self.without_primary():
+            lines += command.stdout
+            while not changes.consistent:
+                changes = self.next_of(watch)
+                listed += [entry.key for entry in changes]
+        self.assertEqual(listed, keys)
+        self.assertEqual([line.split("\t")[1] for line in lines], keys)
+
     def test_the_copy_starts_again_after_it_has_missed_a_deletion(self):
         [copies] = load("settings.py", "copies")
         self.client.write({"flags/old": "1", "flags/kept": "1"})

@@ -46,8 +46,8 @@ class Collection(NamedTuple):
     """A placeholder for a collection whose elements are not returned.
 
     Lists, sorted sets and streams are always returned this way, because only the Redis port reads and writes them. So
-    is any collection in a conflict, and a map or set of more than 1 MiB in a scan or watch; use Client.get to read such
-    a map or set.
+    is any collection in a conflict, and a map or set of more than 1 MiB in a scan or watch. A watch also returns
+    smaller ones this way if one batch changes more than 16 MiB of them. Use Client.get to read such a map or set.
 
     type: "map", "set", "list", "sorted set" or "stream".
     size: the number of elements.
@@ -71,14 +71,26 @@ class Entry(NamedTuple):
 class Changes(List[Entry]):
     """The entries of one watch message.
 
-    consistent: if true, a copy that has applied all entries so far is a state that the watched keys had at one moment.
-    Between such marks, the copy can contain part of a batch. The first consistent list also ends the initial listing of
-    existing keys. A list can be empty if it only carries this mark. Only a pair sets the mark.
+    consistent: if true, a copy that has applied all entries so far is a state that the watched keys had at one moment,
+    apart from expired values. Between such marks, the copy can contain part of a batch. The first consistent list also
+    ends the initial listing of existing keys. A list can be empty if it only carries this mark. Only a pair sets the
+    mark.
+    consistent_at: that moment by the primary's clock, in seconds since 1970, or 0 if there is none. A value whose
+    expiry is not after this time is not part of the state, although its deletion has not been reported yet.
+    expiries: for each key in this list whose value expires, the time of the expiry, in seconds since 1970.
     """
 
-    def __init__(self, entries: Iterable[Entry], consistent: bool) -> None:
+    def __init__(
+        self,
+        entries: Iterable[Entry],
+        consistent: bool,
+        consistent_at: float = 0.0,
+        expiries: Optional[Mapping[str, float]] = None,
+    ) -> None:
         super().__init__(entries)
         self.consistent = consistent
+        self.consistent_at = consistent_at
+        self.expiries = dict(expiries or {})
 
 
 class Conflict(NamedTuple):
@@ -537,7 +549,7 @@ class Client:
             for message in itertools.chain([first], messages):
                 if message.events or (message.consistent and awaits_mark):
                     awaits_mark = not message.consistent
-                    yield Changes((_entry(event.key, event) for event in message.events), message.consistent)
+                    yield _changes(message)
                 if since is not None:
                     since._set_watch_start(message.session)
 
@@ -704,6 +716,16 @@ def _value(message: Any) -> Optional[ReadValue]:
 
 def _entry(key: str, message: Any) -> Entry:
     return Entry(key, _value(message), _version(message.version))
+
+
+def _changes(message: kv.WatchResponse) -> Changes:
+    expiring = (event for event in message.events if event.HasField("expires_at"))
+    return Changes(
+        (_entry(event.key, event) for event in message.events),
+        message.consistent,
+        message.consistent_at.ToMilliseconds() / 1000,
+        {event.key: event.expires_at.ToMilliseconds() / 1000 for event in expiring},
+    )
 
 
 def _version(version: Any) -> Version:

@@ -66,7 +66,7 @@ class _Stream:
 
 
 class Watch:
-    """The messages of a watch. Keeps the session of its request up to date. Not thread-safe."""
+    """The messages of a watch. Keeps the session and the resume token of its request up to date. Not thread-safe."""
 
     def __init__(self, connection: Connection, request: kv.WatchRequest, timeout_s: float) -> None:
         self._connection = connection
@@ -96,6 +96,7 @@ class Watch:
         while True:
             self._connection.observe(message.clock.counter)
             self._request.session.CopyFrom(message.session)
+            self._request.resume_token = message.resume_token
             yield message
             if stream.link.has_moved():
                 return
