@@ -11,8 +11,8 @@
 // With a pair, your copy of the keys is a state that the store has actually had only after a message with
 // consistent(), which may have no events. So buffer the events, and apply them when that message arrives.
 // Keep the buffered events if the watcher reconnects in the meantime, because it does not repeat them. That
-// state does not include the values whose expires_at() is not after the message's consistent_at(). A large map
-// or set arrives without its fields; WatchEvent.value in kv_service.proto says how to fetch them.
+// state does not include the values whose expires_at() is not after the message's consistent_at(). A large
+// map or set arrives without its fields; WatchEvent.value in kv_service.proto says how to fetch them.
 //
 // Each watcher has a connection of its own, so watches never delay the client's calls.
 //

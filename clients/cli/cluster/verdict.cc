@@ -779,8 +779,8 @@ std::string DescribeService(const ClusterPicture& cluster, const NodeNames& serv
                           MayForce(cluster, survivor) ? ", or for " + ForceCommand(survivor) : "");
     }
     const std::string why = waiting.size() == 1 ? WhyWitnessRefuses(*cluster.AnswerOf(*waiting.begin())) : "";
-    std::string text =
-        WithVerb(waiting, "is waiting", "are waiting") + (why.empty() ? " for a primary" : ", because " + why);
+    std::string text = WithVerb(waiting, "is waiting", "are waiting") +
+                       (why.empty() ? " for a primary" : ", because " + why);
     for (const std::string& name : waiting) {
       if (cluster.AnswerOf(name)->pair().mixed_data())
         absl::StrAppend(&text, "; ", name, " has a mix of old and new data from an interrupted catch-up");

@@ -128,7 +128,8 @@ void PublishedData::Publish(uint64_t fsynced) {
 
 void PublishedData::ShowVectors(const View& view) {
   version_vectors_.SetLists(replicator_.floors(), replicator_.data_state().dictionary.origins);
-  version_vectors_.SetLastWrites(view.last_writes, std::make_shared<SharedSnapshot>(view.snapshot), view.watched);
+  version_vectors_.SetLastWrites(view.last_writes, std::make_shared<SharedSnapshot>(view.snapshot),
+                                 view.watched);
   version_vectors_.Publish(view.watched.version_vector);
 }
 

@@ -122,8 +122,8 @@ bool WatchIsComplete::HasMissedDeletion(NodeIndex node) const {
   bool has_missed = false;
   facts().ForEachWrite(harmless, collected, [&](const Write& write) {
     for (const Write::Change& change : write.changes) {
-      has_missed |= !change.value && !kv::IsElementKey(change.key) &&
-                    facts().IsCollected(change.key, write.timestamp);
+      has_missed |=
+          !change.value && !kv::IsElementKey(change.key) && facts().IsCollected(change.key, write.timestamp);
     }
   });
   return has_missed;
@@ -154,7 +154,8 @@ bool WatchIsComplete::Follow(NodeIndex node) {
   passed_.RaiseAll(feed_->reached());
   for (const kv::KeyedVersion& version : *versions) CheckEvent(version);
   const kv::SessionFloors& floors = facts().node(node).replicator().floors();
-  resume_point_ = kv::ResumePointOf({floors.Expand(feed_->reached()), feed_->position().listed}, view.watched);
+  resume_point_ =
+      kv::ResumePointOf({floors.Expand(feed_->reached()), feed_->position().listed}, view.watched);
   if (!resume_point_.session.IsCoveredBy(view.version_vector))
     Violated(absl::StrCat("node ", NodeId(node), " cannot serve the session of its own watch"));
   resume_point_.session = floors.Shorten(resume_point_.session);
@@ -230,7 +231,8 @@ void WatchIsComplete::CompareWith(NodeIndex node) {
     if (view_.count(key) > 0 && view_[key] == version.timestamp) continue;
     if (version.IsTombstone() && with_value_.count(key) == 0) continue;  // Never reported with a value.
     // If a node of a cluster is lost after sending only some of its writes, version vectors never cover them.
-    if (Excused("unwatched-write", !facts().plan().IsPair() && !view.version_vector.Covers(version.timestamp) &&
+    if (Excused("unwatched-write", !facts().plan().IsPair() &&
+                                       !view.version_vector.Covers(version.timestamp) &&
                                        MayHaveLostWrites(version.timestamp.origin)))
       continue;
     // The write has lost at a third member that still had the tombstone. No watch reports the later repair.

@@ -18,8 +18,9 @@ namespace lamppost::sim {
 
 // A watch moves between the nodes, even within a round. It reports no version twice, the versions of each key
 // in ascending order, and only versions that its position covers. It fails only if it has really missed a
-// deletion, or if the disk is corrupt. In the end it has reported the contents of every node, and so does a new
-// watch. In a pair, a copy that is marked as consistent equals what a read has seen in one of the snapshots.
+// deletion, or if the disk is corrupt. In the end it has reported the contents of every node, and so does a
+// new watch. In a pair, a copy that is marked as consistent equals what a read has seen in one of the
+// snapshots.
 class WatchIsComplete : public Check {
  public:
   WatchIsComplete(const Facts* facts, Findings* findings) : Check("watch", facts, findings) { Restart(); }
@@ -61,7 +62,7 @@ class WatchIsComplete : public Check {
   // snapshot since the first one has had.
   kv::VersionVector passed_;
   std::optional<kv::VersionVector> always_present_;
-  std::optional<Contents> newest_read_;  // What a read sees in the snapshot of the feed's latest Begin.
+  std::optional<Contents> newest_read_;    // What a read sees in the snapshot of the feed's latest Begin.
   std::map<std::string, Timestamp> view_;  // The latest reported version of each key.
   std::map<std::string, uint64_t> with_value_;  // The expiries of those that are not deleted; 0: never.
   std::set<std::pair<std::string, Timestamp>> reported_;  // All reported versions.

@@ -99,12 +99,12 @@ class ChangeFeed {
 };
 
 // If the versions that a watcher has received form a state that the store has really had, returns the
-// wall-clock time of that state. `newest_read` describes the newest snapshot that the watcher's feed has read,
-// and `current` the node's current data.
+// wall-clock time of that state. `newest_read` describes the newest snapshot that the watcher's feed has
+// read, and `current` the node's current data.
 //
 // Suppose that a batch has set two keys, and a later write has overwritten one of them. The feed then skips
-// that half of the batch, so the watcher's copy is inconsistent until the later write is reported. The copy is
-// therefore consistent only once the feed has reported everything in its newest snapshot.
+// that half of the batch, so the watcher's copy is inconsistent until the later write is reported. The copy
+// is therefore consistent only once the feed has reported everything in its newest snapshot.
 //
 // Reads hide a value as soon as it expires, but its tombstone follows later, and not atomically with those of
 // other keys. So the state consists only of the values that have not expired at the returned time.

@@ -72,8 +72,7 @@ class WatchedReplicator {
 
 // Runs a whole round. Returns the events as "a1A b2A-", with a minus for each deletion.
 std::string Round(ChangeFeed* feed, const WatchedReplicator& replicator) {
-  const absl::Status begun =
-feed->Begin(replicator.Snapshot(), replicator.data());
+  const absl::Status begun = feed->Begin(replicator.Snapshot(), replicator.data());
   if (!begun.ok()) return ErrorReason(begun);
   std::string text;
   while (feed->IsInRound()) {
@@ -237,7 +236,8 @@ class ListingTest : public ::testing::Test {
  protected:
   ListingTest() {
     for (uint64_t i = 1; i <= 6; ++i) replicator_.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
-    feed_.emplace(WatchScope(), StartWatch({}, replicator_.data()).value(), ChangeFeedOptions{.events_max = 2});
+    feed_.emplace(WatchScope(), StartWatch({}, replicator_.data()).value(),
+                  ChangeFeedOptions{.events_max = 2});
     EXPECT_TRUE(feed_->Begin(replicator_.Snapshot(), replicator_.data()).ok());
     EXPECT_EQ(feed_->Next()->size(), 2u);
     feed_->Suspend();

@@ -86,7 +86,8 @@ absl::StatusOr<ResumeToken> DecodeResumeToken(absl::string_view bytes) {
   if (bytes.empty()) return ResumeToken();
   if (bytes.size() <= kBytesMax) {
     Decoder decoder(bytes);
-    ResumeToken token = {GetUnorderedVector(&decoder), GetUnorderedVector(&decoder), GetUnorderedVector(&decoder)};
+    ResumeToken token = {GetUnorderedVector(&decoder), GetUnorderedVector(&decoder),
+                         GetUnorderedVector(&decoder)};
     if (decoder.Done()) return token;
   }
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kSessionInvalid,
@@ -103,17 +104,17 @@ VersionVector ResumePoint::Required() const {
 }
 
 ResumePoint ResumePointOf(const WatchPosition& position, const WatchedData& data) {
-  ResumePoint point = {CoveredByBoth(position.reached, data.version_vector),
-                       {EntriesAbove(position.listed, position.reached),
-                        EntriesAbove(position.reached, data.version_vector)}};
+  ResumePoint point = {
+      CoveredByBoth(position.reached, data.version_vector),
+      {EntriesAbove(position.listed, position.reached), EntriesAbove(position.reached, data.version_vector)}};
   if (data.is_of_pair && !position.reached.empty())
     point.token.pending = EntriesAbove(CoveredByBoth(data.writes, data.version_vector), position.reached);
   return point;
 }
 
 // Suppose that a listing moves to a node that has not yet received one of the listed deletions. That node
-// reports the deleted value, and the watcher then needs the tombstone after all. So `listed` never exceeds the
-// version vector of a node that has served the watch.
+// reports the deleted value, and the watcher then needs the tombstone after all. So `listed` never exceeds
+// the version vector of a node that has served the watch.
 absl::StatusOr<WatchPosition> StartWatch(const ResumePoint& from, const WatchedData& data) {
   if (!EntriesAbove(from.token.beyond_session, data.version_vector).IsCoveredBy(data.writes)) {
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kSessionLost,

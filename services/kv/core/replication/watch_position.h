@@ -40,8 +40,8 @@ WatchedData WatchedDataOf(const ReplicatorView& replicator);
 struct WatchPosition {
   // Covers everything that the watcher has received.
   VersionVector reached;
-  // For a watch that began by listing the existing keys: the writes in the first snapshot of that listing. The
-  // watcher has never received a value that one of these writes deleted, and so does not need their
+  // For a watch that began by listing the existing keys: the writes in the first snapshot of that listing.
+  // The watcher has never received a value that one of these writes deleted, and so does not need their
   // tombstones.
   VersionVector listed = {};
 
@@ -76,7 +76,8 @@ ResumePoint ResumePointOf(const WatchPosition& position, const WatchedData& data
 // Returns the position at which a watch starts on a node with this data. A watch that has reached nothing
 // starts by listing the existing keys. REQUIRES: data.version_vector covers from.Required(). Errors:
 // - OUT_OF_RANGE (WATCH_TOO_OLD), as for CheckGcWatermark.
-// - UNAVAILABLE (FILLING): the watch would list the keys, but the node is receiving a full Sync, and may still
+// - UNAVAILABLE (FILLING): the watch would list the keys, but the node is receiving a full Sync, and may
+// still
 //   hold deleted keys.
 // - FAILED_PRECONDITION (SESSION_LOST): the watcher has received partially synced writes that the node is
 //   missing.

@@ -274,8 +274,9 @@ void WatchPump::AddNewWatches() {
 
 void WatchPump::Unfollow(Watch* watch, VersionVector reached) {
   shared_feed_.Leave(watch->id);
-  watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, WatchPosition{std::move(reached), watch->listed},
-                                             FeedOptionsFor(watch->spec, options_.feed));
+  watch->feed =
+      std::make_unique<ChangeFeed>(watch->spec.scope, WatchPosition{std::move(reached), watch->listed},
+                                   FeedOptionsFor(watch->spec, options_.feed));
 }
 
 void WatchPump::ResetSharedFeed(const View& view) {
@@ -294,8 +295,7 @@ void WatchPump::BeginSharedRound(const View& view) {
                       watch.spec.content == WatchSpec::Content::kKeysAndValues);
     watch.feed = nullptr;
   }
-  if (!shared_feed_.Begin(view.data->Snapshot(), *view.watched))
-    ResetSharedFeed(view);
+  if (!shared_feed_.Begin(view.data->Snapshot(), *view.watched)) ResetSharedFeed(view);
 }
 
 WatchPump::Visit WatchPump::ServeWatchers(const View& view, uint64_t now_ms) {
@@ -327,7 +327,8 @@ void WatchPump::Send(Watch* watch, std::vector<KeyedVersion> versions, const Vie
   if (absl::Status status = CheckSource(watch->spec); !status.ok()) return watch->stream->End(status);
   std::erase_if(versions, [&](const KeyedVersion& entry) { return watch->emptied.IsRepetition(entry); });
   const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
-  // The floors also cover the last counters of finished incarnations, which would otherwise stay in the token.
+  // The floors also cover the last counters of finished incarnations, which would otherwise stay in the
+  // token.
   const ResumePoint point = ResumePointOf({view.floors->Expand(reached), watch->listed}, *view.watched);
   v1::WatchResponse message = WatchAnswer(versions, view.floors->Shorten(point.session), watch->spec.content);
   message.set_resume_token(EncodeResumeToken(point.token));

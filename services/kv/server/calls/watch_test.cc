@@ -154,7 +154,8 @@ class WatchFloorTest : public testing::PartsTest {
 
   void Publish(const VersionVector& gc_watermark) {
     const VersionVector& writes = store_.state().version_vector;
-    published_.SetLastWrites(writes, {std::shared_ptr<void>(), store_.storage()}, {writes, writes, gc_watermark});
+    published_.SetLastWrites(writes, {std::shared_ptr<void>(), store_.storage()},
+                             {writes, writes, gc_watermark});
     published_.Publish(writes);
   }
 
