@@ -36,6 +36,8 @@ constexpr std::chrono::milliseconds kLockRetryPause{200};
 constexpr int64_t kLockCallTimeoutMs = 5000;
 // How long a free lock waits for the waiter that has reserved it, which may be dead.
 constexpr int64_t kReservationMs = 1000;
+// Removes the reservation of a dead waiter even if nobody takes that lock again.
+constexpr int64_t kReservationTtlMs = 24 * 3'600'000;
 
 // The longest names leave no room for the prefix, so only their beginning is used.
 std::string ReservationKey(absl::string_view name) {
@@ -174,7 +176,9 @@ class Lock::Waiter {
     if (got.response.found()) reservation_ = {got.response.version(), has_ticket && ticket == *ticket_};
     if ((!has_ticket || ticket > *ticket_) && lock_->NowMs() < lock_->give_up_ms_) {
       may_have_reserved_ = true;
-      const auto put = lock_->client_->Put(reservation_key_, TextValue(absl::StrCat(*ticket_)));
+      CallOptions call;
+      call.ttl_ms = kReservationTtlMs;
+      const auto put = lock_->client_->Put(reservation_key_, TextValue(absl::StrCat(*ticket_)), call);
       if (put.ok()) reservation_ = {put.response.version(), true};
     }
     if (reservation_ && !(previous && FromProto(previous->version) == FromProto(reservation_->version)))

@@ -108,10 +108,12 @@ class LockCommandTest(CommandTest):
                 self.finish(holder, 0, "\n")
 
     def test_the_rest_of_the_group_gets_sigterm_after_the_command(self):
-        holder = self.lock("(trap 'echo stopping; exit' TERM; echo; sleep 600 & wait) & wait")
-        holder.stdout.readline()
-        holder.terminate()
-        self.assertRegex(self.finish(holder, 128 + signal.SIGTERM), "^stopping\n.*sent SIGTERM to sh")
+        for number in signal.SIGTERM, signal.SIGHUP:
+            with self.subTest(number.name):
+                holder = self.lock("(trap 'echo stopping; exit' TERM; echo; sleep 600 & wait) & wait")
+                holder.stdout.readline()
+                holder.send_signal(number)
+                self.assertRegex(self.finish(holder, 128 + number), "^stopping\n.*sent SIGTERM to sh")
 
     def test_a_guard_checks_the_outer_locks(self):
         # With this TTL, no holder notices the deletion before its release.

@@ -55,6 +55,12 @@ bool IsInterruption(int signal) {
   return signal == SIGTERM || signal == SIGINT || signal == SIGQUIT;
 }
 
+// SIGHUP counts only if the command dies of it, because many programs take it as a request to reload.
+bool WasInterrupted(int wait_status) {
+  return WIFSIGNALED(wait_status) &&
+         (IsInterruption(WTERMSIG(wait_status)) || WTERMSIG(wait_status) == SIGHUP);
+}
+
 // Returns a text such as "gzip (pid 17), ssh (pid 18)".
 std::string NamesOfProcesses(const ProcessGroup& group) {
   const std::vector<pid_t> processes = group.FindProcesses();
@@ -249,9 +255,7 @@ class LockCommand {
       if (signal.number != 0) Forward(group, signal);
       const int64_t now_ms = client_->time().NowMs();
       const std::optional<int> status = group->wait_status();
-      if (group->has_seen_interrupt_key() ||
-          (status && WIFSIGNALED(*status) && IsInterruption(WTERMSIG(*status))))
-        is_interrupted_ = true;
+      if (group->has_seen_interrupt_key() || (status && WasInterrupted(*status))) is_interrupted_ = true;
       if (!lock_.held()) {
         term_ms = now_ms;
         kill_ms = std::min({kill_ms, now_ms + ttl_ms / 15, lock_.stop_deadline_ms()});

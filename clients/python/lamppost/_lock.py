@@ -53,6 +53,7 @@ _RETRY_PAUSE_S = 0.1
 _CLOCK_CHECK_INTERVAL_S = 0.1  # Python's timeouts do not count a suspension of the machine.
 _WATCH_DURATION_MAX_S = 3600.0
 _RESERVATION_S = 1.0  # How long a free lock waits for the waiter that has reserved it, which may be dead.
+_RESERVATION_TTL_S = 24 * 3600  # Removes the reservation of a dead waiter even if nobody takes that lock again.
 _RESERVED_NAME_BYTES_MAX = 16_000  # The longest names leave no room for the prefix of a reservation's key.
 
 _REPLACED = "its key was deleted, or has another value"
@@ -337,7 +338,7 @@ class _Reservation:
         ticket = int(response.value.text) if re.fullmatch("[0-9]{1,20}", response.value.text) else math.inf
         if may_reserve and ticket > self.ticket:
             self._may_have_written = True
-            request = kv.PutRequest(key=self.key, value={"text": str(self.ticket)})
+            request = kv.PutRequest(key=self.key, value={"text": str(self.ticket)}, ttl={"seconds": _RESERVATION_TTL_S})
             with contextlib.suppress(Error):
                 version = self._connection.call_method(KV_METHODS["Put"], Kind.WRITE, request).version
                 ticket = self.ticket

@@ -114,6 +114,7 @@ class LockTest(SharedPairTest):
         lock = self.lock()
         oldest = self.start_waiter()
         ticket = self.client.get(self.reservation)
+        self.assertGreater(self.client.ttl(self.reservation), 3600)
         youngest = self.start_waiter()
         self.assertEqual(self.client.get(self.reservation), ticket)
         lock.release()

@@ -111,19 +111,21 @@ bool WatchIsComplete::KeepsAllTombstones() const {
 
 // Whether a node has collected the tombstone of a deletion that the watch has not passed, and that was
 // missing in one of the watch's snapshots. After an abandoned full Sync, that tombstone can be above the
-// node's GC watermark.
+// node's GC watermark. The facts do not see the collection if the same group writes the key again.
 bool WatchIsComplete::HasMissedDeletion(NodeIndex node) const {
+  const kv::VersionVector& gc_watermark = facts().node(node).view().watched.gc_watermark;
   kv::VersionVector harmless = passed_;
   harmless.RaiseAll(*always_present_);
-  kv::VersionVector collected;
-  for (const auto& [origin, counter] : facts().node(node).view().watched.gc_watermark) {
-    if (counter > harmless.At(origin)) collected.Raise(origin, UINT64_MAX);
+  kv::VersionVector suspect;
+  for (const auto& [origin, counter] : gc_watermark) {
+    if (counter > harmless.At(origin)) suspect.Raise(origin, UINT64_MAX);
   }
   bool has_missed = false;
-  facts().ForEachWrite(harmless, collected, [&](const Write& write) {
+  facts().ForEachWrite(harmless, suspect, [&](const Write& write) {
     for (const Write::Change& change : write.changes) {
       has_missed |=
-          !change.value && !kv::IsElementKey(change.key) && facts().IsCollected(change.key, write.timestamp);
+          !change.value && !kv::IsElementKey(change.key) &&
+          (gc_watermark.Covers(write.timestamp) || facts().IsCollected(change.key, write.timestamp));
     }
   });
   return has_missed;

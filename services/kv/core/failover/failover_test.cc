@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/replication/watch_position.h"
 #include "services/kv/core/testing/cluster.h"
 #include "services/kv/core/testing/replicator_fixture.h"
 
@@ -500,6 +501,21 @@ TEST_F(LostStoreTest, ForceEndsAFullSyncWhoseSourceIsGone) {
   LetBGiveUpA();
   BeginSync();
   ExpectForceToEndTheCopy();
+}
+
+TEST_F(LostStoreTest, WatchesSkipAPartOfAFullSyncUntilItsSourceIsReplaced) {
+  LetBGiveUpA();
+  BeginSync();
+  ExpectForceToEndTheCopy();
+  const auto watched = [&] { return WatchedDataOf(cluster_.replicator(kA)); };
+  ASSERT_TRUE(cluster_.replicator(kA).data().HasPartiallySynced());
+  EXPECT_FALSE(watched().is_complete) << "B can still deliver lower versions";
+  EXPECT_TRUE(watched().writes.IsCoveredBy(watched().version_vector));
+
+  cluster_.ExchangeDisk(kB, std::make_unique<MemoryStorage>());
+  ASSERT_TRUE(cluster_.Start(kB).ok());
+  Replicate(5000);
+  EXPECT_TRUE(watched().is_complete);
 }
 
 TEST_F(LostStoreTest, PairWaitsAfterAPartOfAFullSync) {

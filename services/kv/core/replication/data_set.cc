@@ -33,6 +33,9 @@ void DataSet::SetState(const DataState& state) {
 
 absl::Status DataSet::Load() {
   partially_synced_count_ = HasPartiallySynced() ? 1 : 0;
+  const absl::StatusOr<std::optional<std::string>> gaps = store_->Get(Space::kMeta, kGapsKey);
+  if (!gaps.ok()) return gaps.status();
+  may_have_gaps_ = gaps->has_value();
   if (absl::Status status = table_.Load(); !status.ok()) return status;
   if (absl::Status status = undo_log_.Load(*store_); !status.ok()) return status;
   return requests_.Load(*store_);
@@ -200,8 +203,16 @@ void DataSet::SetFilling(bool filling) {
                        : "initial sync complete");
 }
 
+void DataSet::SetMayHaveGaps(bool may_have_gaps) {
+  if (options_.shape != Shape::kPair || may_have_gaps_ == may_have_gaps) return;
+  may_have_gaps_ = may_have_gaps;
+  if (may_have_gaps) return group_->output.batch.Put(Space::kMeta, std::string(kGapsKey), "");
+  group_->output.batch.Remove(Space::kMeta, std::string(kGapsKey));
+}
+
 void DataSet::AbandonCopy() {
   state_.filling = false;
+  SetMayHaveGaps(HasPartiallySynced());
   CapGcWatermarks();
 }
 

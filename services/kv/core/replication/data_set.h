@@ -73,6 +73,7 @@ class DataSet {
   // Makes a new incarnation of this or another node known.
   void AddIncarnation(const Origin& incarnation);
   void SetFilling(bool filling);
+  void SetMayHaveGaps(bool may_have_gaps);  // Has no effect in a cluster.
   // Ends an unfinished initial sync or full Sync, and treats the current data as complete.
   void AbandonCopy();
 
@@ -118,6 +119,10 @@ class DataSet {
   bool HasPartiallySynced() const { return !state_.received.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySynced() const;
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
+  // Whether a version may still arrive that is lower than a partially synced one. A catch-up delivers each
+  // origin's versions in ascending order, but early tombstones, repairs and a full Sync do not. The flag is
+  // stored.
+  bool may_have_gaps() const { return may_have_gaps_; }
   // Whether the node is sure to have every event (atomic batch) of this origin either completely or not at
   // all. False while it has versions of the origin from an unfinished catch-up.
   bool HasWholeEvents(const Origin& origin) const {
@@ -143,6 +148,7 @@ class DataSet {
   // The latest known write of each origin; for writes before this process, the stored version vector.
   VersionVector last_writes_;
   uint64_t partially_synced_count_ = 0;
+  bool may_have_gaps_ = false;
   uint64_t idle_advance_due_ms_ = 0;
   uint64_t clean_up_due_ms_ = 0;
 };

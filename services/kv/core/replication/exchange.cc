@@ -216,6 +216,7 @@ void Exchange::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   ConsiderRefusal(members_.peers()[index], answer);
   if (data_.state().filling && members_.IsOutsider()) node_.BecomeNonmember();
   EndFillingIfComplete();
+  if (data_.may_have_gaps() && !members_.CanCompletePartiallySynced()) data_.SetMayHaveGaps(false);
   if (node_.IsNonmember() || members_.ShowsMissingData(members_.peers()[index], is_first_answer))
     data_.SetFilling(true);
 }

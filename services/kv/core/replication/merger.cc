@@ -153,6 +153,7 @@ Refusal Merger::MergeEntry(const KeyedVersion& entry, const SyncMessage& message
   const bool is_covered = (message.last && message.to.Covers(version.timestamp)) ||
                           data_->version_vector().Covers(version.timestamp);
   if (wins && !is_covered) data_->CountPartiallySynced();
+  if (!is_covered && !message.to.Covers(version.timestamp)) data_->SetMayHaveGaps(true);
   NoteReceived(version);
   data_->undo_log()->AddReceived(entry.key, version);
   if (version.IsTombstone()) collector_->NoteTombstone(version.timestamp.counter);
@@ -196,7 +197,10 @@ Refusal Merger::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
     if (!*repaired) continue;
     ++changed;
     data_->NoteRepaired(version.timestamp);
-    if (!data_->version_vector().Covers(version.timestamp)) data_->CountPartiallySynced();
+    if (!data_->version_vector().Covers(version.timestamp)) {
+      data_->CountPartiallySynced();
+      data_->SetMayHaveGaps(true);
+    }
     if (version.IsTombstone()) collector_->NoteTombstone(version.timestamp.counter);
   }
   if (changed > 0)

@@ -46,15 +46,18 @@ VersionVector GetUnorderedVector(Decoder* decoder) {
 // Suppose that a node becomes the primary in the middle of a catch-up, and that the sender never returns. The
 // node serves the writes that it has received, but its version vector will never cover them. So in a pair, a
 // watch also reports partially synced writes. One counter for each origin can describe these writes, because
-// a catch-up delivers them in ascending order. That is not true for a full Sync, during which the node is
-// filling, or for a node of a cluster, which receives the writes of one origin from several senders.
+// a catch-up delivers them in ascending order. That is not true for a node of a cluster, which receives the
+// writes of one origin from several senders. If writes have arrived out of order in a pair, the watch waits
+// until no member can fill the gaps below them.
 WatchedData WatchedDataOf(const ReplicatorView& replicator) {
   WatchedData data = {.version_vector = replicator.version_vector(),
                       .writes = replicator.data().LastWrites(),
                       .gc_watermark = replicator.data_state().key_gc_watermark,
                       .unix_ms = replicator.group_unix_ms(),
                       .is_of_pair = replicator.options().shape == Shape::kPair};
-  data.is_complete = data.is_of_pair && !replicator.IsFilling();
+  const bool awaits_gaps =
+      replicator.data().may_have_gaps() && replicator.members().CanCompletePartiallySynced();
+  data.is_complete = data.is_of_pair && !replicator.IsFilling() && !awaits_gaps;
   if (data.is_complete) data.writes.RaiseAll(replicator.data().PartiallySynced());
   return data;
 }

@@ -35,6 +35,7 @@ constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
 constexpr absl::string_view kEpochKey = "epoch";           // See failover.h.
 constexpr absl::string_view kUndoKeyPrefix = "undo/";      // See undo_log.h.
 constexpr absl::string_view kUndoingKey = "undoing";       // The progress of a rollback.
+constexpr absl::string_view kGapsKey = "gaps";             // Present while DataSet::may_have_gaps.
 constexpr absl::string_view kDuplicateKey = "duplicate";  // Present while another process uses the node's id.
 
 struct KeyRange {
