@@ -39,7 +39,7 @@ Json FailureJson(const Failure& failure) {
 const char* OutcomeText(client::Outcome outcome) {
   if (outcome == client::Outcome::kUnknown) return "outcome unknown";
   if (outcome == client::Outcome::kPending) return "done, but not on all requested replicas";
-  return outcome == client::Outcome::kResultUnavailable ? "done, but without a result" : "failed";
+  return outcome == client::Outcome::kResultUnavailable ? "done" : "failed";
 }
 
 std::string ClocksOf(uint64_t sent, std::optional<uint64_t> received) {
@@ -101,9 +101,10 @@ client::ClientOptions Context::MakeOptions() {
   options.timeout_ms = arguments_.timeout_ms ? arguments_.timeout_ms : kCallTimeoutMs;
   options.retry.attempt_timeout_ms = arguments_.attempt_timeout_ms;
   options.retry.refusal_timeout_ms = arguments_.refusal_timeout_ms;
-  // A single command does not overload a server with retries, so only the timeout limits them.
+  // A single command does not overload a server with retries, so a timeout is their only limit. A command
+  // without a timeout, such as a backup, must still give up on a hanging node.
   options.retry.budget_tokens_max = client::kNoRetryBudget;
-  options.retry.attempts_max = std::numeric_limits<int>::max();
+  if (arguments_.timeout_ms) options.retry.attempts_max = std::numeric_limits<int>::max();
   options.session = session_;
   if (arguments_.verbosity == Verbosity::kEachAttempt) {
     options.observer = [this](const client::AttemptReport& report) { PrintAttempt(report); };

@@ -101,9 +101,9 @@ Right RightToPut(const NodeContext& node_context, const grpc::CallbackServerCont
 // A client that does not know the reason judges it by its code. After UNKNOWN, such a client neither retries
 // automatically nor concludes that the write has had no effect.
 absl::Status ResultUnavailable(absl::string_view request_id) {
-  const std::string message = absl::StrCat(
-      "the write has taken effect, but its result is unavailable: an earlier attempt with request id ",
-      request_id, " succeeded, and this node cannot reproduce the response; do not write again");
+  const std::string message =
+      absl::StrCat("an earlier attempt with request id ", request_id,
+                   " has taken effect, but its result is unavailable; do not repeat the operation");
   return WithMetadata(MakeError(absl::StatusCode::kUnknown, reasons::kResultUnavailable, message), "replayed",
                       "true");
 }
