@@ -22,7 +22,7 @@ constexpr FailoverOptions kTimes;
 
 class FailoverTest : public ::testing::Test {
  protected:
-  FailoverTest() : cluster_(testing::FullMesh({"A", "B"}), {.undo_group_bytes = 0}, &recorder_) {
+  FailoverTest() : cluster_(testing::TwoNodes(Shape::kPair), {.undo_group_bytes = 0}, &recorder_) {
     for (testing::NodeIndex node = 0; node < cluster_.size(); ++node) {
       EXPECT_TRUE(cluster_.Start(node).ok());
       cluster_.Run(node, [](Replicator* replicator) { replicator->pair()->SetFence(1); });
