@@ -202,6 +202,7 @@ absl::Status CallRouter::AskForCall(const ServerStubs& server, const std::string
   grpc::ClientContext context;
   context.set_deadline(deadline);
   rpc::v1::GetCallRequest request;
+  request.mutable_clock()->set_counter(0);
   request.set_request_id(request_id);
   rpc::v1::GetCallResponse response;
   return StatusOfRpc(server.functions->GetCall(&context, request, &response));

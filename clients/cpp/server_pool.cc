@@ -55,7 +55,9 @@ absl::Status ServerStubs::ListFunctions(std::chrono::system_clock::time_point de
                                         rpc::v1::ListFunctionsResponse* response) const {
   grpc::ClientContext context;
   context.set_deadline(deadline);
-  return StatusOfRpc(functions->ListFunctions(&context, {}, response));
+  rpc::v1::ListFunctionsRequest request;
+  request.mutable_clock()->set_counter(0);
+  return StatusOfRpc(functions->ListFunctions(&context, request, response));
 }
 
 ServerPool::ServerPool(const std::vector<Address>& servers,

@@ -213,6 +213,7 @@ class _Call:
         return store_id
 
     def _ask(self, server: Server, link: Link, method: str, request: Any) -> Any:
+        request.clock.SetInParent()
         try:
             with _naming_wrong_server(server):
                 return link.call(_METHODS[method], request, min(_QUESTION_TIMEOUT_S, self._remaining_s()))
