@@ -52,7 +52,10 @@ void WatchIsComplete::Leave() {
 // With kInterval, a power failure may remove reported versions. The watch cannot notice that, so start a new
 // one.
 void WatchIsComplete::OnStopped(NodeIndex node, Loss, size_t lost) {
-  if (Excused("lost-watch", facts().MayLoseReleased(lost))) return Restart();
+  if (Excused("lost-watch", facts().MayLoseReleased(lost))) {
+    with_lost_commits_.insert(node);
+    return Restart();
+  }
   if (at_ == node) Leave();
 }
 
@@ -232,10 +235,12 @@ void WatchIsComplete::CompareWith(NodeIndex node) {
     if (!kv::IsClientKey(key) || facts().IsRotten(key)) continue;
     if (view_.count(key) > 0 && view_[key] == version.timestamp) continue;
     if (version.IsTombstone() && with_value_.count(key) == 0) continue;  // Never reported with a value.
-    // If a node of a cluster is lost after sending only some of its writes, version vectors never cover them.
+    // If a node of a cluster loses its writes after sending only some, version vectors never cover those.
+    const Origin& writer = version.timestamp.origin;
+    const bool has_lost_writes =
+        MayHaveLostWrites(writer) || with_lost_commits_.contains(NodeOfId(writer.node_id));
     if (Excused("unwatched-write", !facts().plan().IsPair() &&
-                                       !view.version_vector.Covers(version.timestamp) &&
-                                       MayHaveLostWrites(version.timestamp.origin)))
+                                       !view.version_vector.Covers(version.timestamp) && has_lost_writes))
       continue;
     // The write has lost at a third member that still had the tombstone. No watch reports the later repair.
     if (Excused("unwatched-write", facts().size() > 2 && facts().OutlivesAny(version.timestamp, key)))

@@ -66,6 +66,7 @@ class WatchIsComplete : public Check {
   std::map<std::string, Timestamp> view_;  // The latest reported version of each key.
   std::map<std::string, uint64_t> with_value_;  // The expiries of those that are not deleted; 0: never.
   std::set<std::pair<std::string, Timestamp>> reported_;  // All reported versions.
+  std::set<NodeIndex> with_lost_commits_;  // The nodes that have lost released writes in a power failure.
   uint64_t commits_ = 0;
 };
 
