@@ -84,7 +84,8 @@ void AddTextSeeds(std::vector<Seed>* seeds) {
   done.outcome.result = R"({"sum":[1,2.5,"é"]})";
   seeds->push_back({"call_records", "result", Bytes({0}) + Encode(done)});
   done.outcome.kind = rpc::Outcome::Kind::kError;
-  done.outcome.error = {"SIGNAL", "it was ended", 3, 9, "last words\n"};
+  done.outcome.error = {"SIGNAL", "it was ended", 3, 9};
+  done.outcome.program.error_output = "last words\n";
   seeds->push_back({"call_records", "error", Bytes({0}) + Encode(done)});
   // An exit code that does not fit into an int, and a flag that is false.
   rpc::Json json = rpc::ParseJson(Encode(done), 1 << 16).value();
