@@ -326,9 +326,9 @@ void Failover::UpdateLoss() {
   record_.loss = pending_loss_ == Loss::kUnknown ? Loss::kNone : pending_loss_;
 }
 
-// Returns the data loss that this node detects in its own store. A node that is serving has already shown its
-// data to clients, so it is too late to stop: the node reports no loss and continues. The exception is a full
-// Sync that no node can finish, because even a primary shows no data while it has only a part of a full Sync.
+// Returns the data loss that this node detects in its own store. A serving node normally reports none,
+// because clients have already seen its data. It does report a full Sync that no node can finish: a node with
+// only a part of a full Sync shows its clients no data, so it is not too late to stop.
 Loss Failover::FindOwnLoss() const {
   if (record_.is_forced) return Loss::kNone;
   if (control_->HasUnfinishableFullSync()) return Loss::kRestOfSync;
@@ -909,8 +909,8 @@ Freshness Failover::freshness() const {
 }
 
 // Whether clients get errors instead of waiting for a primary. They do if no timeout will make this node the
-// primary, or if a rollback takes long. The rollback is timed by the monotonic clock, because a rollback runs
-// in long groups, and running time leaves out most of a long group.
+// primary, or if a rollback takes long. A rollback is timed by the monotonic clock, because the running time
+// (failure_detector.h) leaves out most of its long groups.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
   return (witness_ || record_.leaves_claims_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync() ||

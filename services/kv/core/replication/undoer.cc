@@ -12,8 +12,8 @@ absl::StatusOr<size_t> Undoer::Begin(uint64_t kept_counter) {
   LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
   if (data_.IsUndoing()) return 0;
   writer_.EndEvent();
-  // Do not start before the first unconfirmed write. If this node has served without a replica before, the
-  // writes of that period are final even if the peer is missing them, so their request ids must stay.
+  // Request ids are forgotten only from the first unconfirmed write on. The writes that this node has made
+  // earlier without a replica are final even if the peer is missing them, so their ids must stay.
   const uint64_t first_counter = std::max(kept_counter + 1, data_.FirstUnconfirmed());
   const absl::StatusOr<size_t> keys = data_.undo_log()->BeginUndo(
       *parts_.store, kept_counter,

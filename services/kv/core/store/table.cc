@@ -373,10 +373,10 @@ void Table::Clear(Slot* slot) {
   if (IsSystemKey(slot->key)) changed_system_keys_.push_back(slot->key);
 }
 
-// A result of 0 gives the value a new entry in the expiry index now. Two special cases return 0 even for an
-// extended expiry. The first is an old entry that KeyCounts has already passed, because nothing would ever
-// move that entry. The second is a large value, because moving an entry later rewrites the value, which is
-// expensive if many large values are due together.
+// A value whose expiry is extended normally keeps its old entry in the expiry index. Returns the time from
+// that entry to the new expiry, or 0 if the value needs a new entry now. An extended value needs one if
+// KeyCounts has passed the old entry, which nothing would then move, or if the value is large, because moving
+// an entry later rewrites the value.
 uint64_t Table::ExtensionOf(const Slot& slot, const Version& version) const {
   constexpr size_t kMovedBytesMax = 2048;
   if (!version.value || version.value->bytes.size() + version.amendments.size() > kMovedBytesMax) return 0;
