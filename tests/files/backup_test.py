@@ -89,6 +89,17 @@ class RotationTest(unittest.TestCase):
         self.rotate()
         self.assertRegex(" ".join(self.names()), r"^\S+Z-A\.empty\.snapshot$")
 
+    def test_extra_backups_displace_no_daily_ones(self):
+        self.backups.mkdir()
+        self.node.cli("put", "x", 1)
+        daily = ["2020-01-02T120000Z.snapshot", "2020-01-20T000000Z-A.snapshot"]
+        surplus = ["2020-01-01T000000Z-A.snapshot", "2020-01-02T000000Z-A.snapshot"]
+        extra = [f"2020-01-21T00000{second}Z-A.snapshot" for second in range(6)]
+        for name in daily + surplus + extra:
+            (self.backups / name).write_text("old")
+        self.rotate("--keep", 4, "--command", "false", exit_code=3)
+        self.assertEqual([name for name in self.names() if name.startswith("2020")], daily + extra[-3:])
+
     def test_empty_backups_displace_none_with_data(self):
         self.backups.mkdir()
         old = [f"2020-01-0{day}T000000Z.snapshot" for day in (1, 2)]

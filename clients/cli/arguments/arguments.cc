@@ -140,7 +140,9 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   rotate->add_option("DIR", arguments->file, "The backup directory")
       ->required()
       ->check(CLI::ExistingDirectory.description(""));
-  rotate->add_option("--keep", arguments->keep, "Keep the newest N backups that contain keys")
+  rotate
+      ->add_option("--keep", arguments->keep,
+                   "Keep the newest N backups that contain keys, and the last such backup of each of N days")
       ->envname("LAMPPOST_BACKUP_KEEP")
       ->type_name("N")
       ->capture_default_str();

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 #include <functional>
+#include <set>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
@@ -39,6 +40,12 @@ std::vector<std::string> BackupsNamed(const char* ending, const std::string& fol
   }
   std::ranges::sort(paths, std::greater());
   return paths;
+}
+
+// Returns the date with which the name of a backup begins.
+std::string DayOfBackup(const std::filesystem::path& path) {
+  const std::string name = path.filename();
+  return name.substr(0, name.find('T'));
 }
 
 }  // namespace
@@ -81,7 +88,12 @@ std::vector<std::string> SurplusBackups(const std::string& folder, const std::st
                                         const std::string& newest, size_t keep) {
   std::vector<std::string> surplus = BackupsNamed(kWithoutKeys, folder, node_id);
   const std::vector<std::string> with_keys = BackupsWithKeys(folder, node_id);
-  for (size_t i = keep; i < with_keys.size(); ++i) surplus.push_back(with_keys[i]);
+  std::set<std::string> days;
+  for (size_t i = 0; i < with_keys.size(); ++i) {
+    const bool is_last_of_day = days.insert(DayOfBackup(with_keys[i])).second;
+    const bool is_kept = i < keep || (is_last_of_day && days.size() <= keep);
+    if (!is_kept) surplus.push_back(with_keys[i]);
+  }
   std::erase(surplus, newest);
   return surplus;
 }

@@ -42,8 +42,9 @@ std::string BackupName(absl::Time time, const std::string& node_id, uint64_t key
 std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::string& node_id);
 // Returns the paths of the files that belong to no finished backup.
 std::vector<std::string> UnfinishedBackups(const std::string& folder);
-// Returns the paths of all backups except `newest`, and except the latest `keep` ones that have keys. So no
-// empty backup displaces one with data. Ignores files with other names.
+// Returns the paths of the backups to delete. Keeps `newest`, the latest `keep` backups with keys, and the
+// last backup with keys of each of the latest `keep` days (UTC) that have one. So neither empty nor extra
+// backups displace the daily ones. Goes by the names, and ignores files with other names.
 std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
                                         const std::string& newest, size_t keep);
 
