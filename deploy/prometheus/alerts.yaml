@@ -145,6 +145,22 @@ groups:
         annotations:
           summary: "the daily backup of {{ $labels.instance }} has failed or has not run"
           runbook: docs/pair/troubleshooting.md#a-backup-is-late
+      - alert: LamppostBackupUnrestored
+        expr: lamppost_kv_backup_unrestored == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has started empty, although its host has an earlier backup with keys"
+          runbook: docs/pair/troubleshooting.md#the-nodes-have-started-empty
+      - alert: LamppostFileUnusable
+        expr: lamppost_kv_file_unusable == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} could not start again, because it cannot load its secret, TLS files or users"
+          runbook: docs/pair/troubleshooting.md#a-node-could-not-start-again
       - alert: LamppostConflictsRising
         expr: increase(lamppost_kv_conflicts_total[1h]) > 100
         labels:
@@ -159,6 +175,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
+          runbook: docs/pair/troubleshooting.md#a-disk-is-full
+      - alert: LamppostDiskLowOnInodes
+        expr: lamppost_kv_disk_free_inodes < 0.05 * lamppost_kv_disk_inodes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize }} free inodes on its disk"
           runbook: docs/pair/troubleshooting.md#a-disk-is-full
       - alert: LamppostFsyncSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(lamppost_kv_fsync_duration_seconds_bucket[5m]))) > 0.25

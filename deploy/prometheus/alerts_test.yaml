@@ -353,6 +353,32 @@ tests:
             exp_annotations:
               summary: "the daily backup of a:1 has failed or has not run"
               runbook: docs/pair/troubleshooting.md#a-backup-is-late
+  - name: LamppostBackupUnrestored fires only for the host with the backup
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_backup_unrestored{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_backup_unrestored{job="lamppost-kv", instance="b:1"}', values: "0x10"}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: LamppostBackupUnrestored
+        exp_alerts:
+          - exp_labels: {severity: critical, job: lamppost-kv, instance: "a:1"}
+            exp_annotations:
+              summary: "a:1 has started empty, although its host has an earlier backup with keys"
+              runbook: docs/pair/troubleshooting.md#the-nodes-have-started-empty
+  - name: LamppostFileUnusable fires only for the node with the file
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_file_unusable{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_file_unusable{job="lamppost-kv", instance="b:1"}', values: "0x10"}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: LamppostFileUnusable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations:
+              summary: "a:1 could not start again, because it cannot load its secret, TLS files or users"
+              runbook: docs/pair/troubleshooting.md#a-node-could-not-start-again
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:
@@ -391,6 +417,23 @@ tests:
       - {series: 'lamppost_kv_disk_reserve_bytes{job="lamppost-kv", instance="a:1"}', values: "67108864x10"}
     alert_rule_test:
       - {eval_time: 8m, alertname: LamppostDiskNearlyFull, exp_alerts: []}
+  - name: LamppostDiskLowOnInodes fires, but not for a file system without a fixed number
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_disk_inodes{job="lamppost-kv", instance="a:1"}', values: "10000x10"}
+      - {series: 'lamppost_kv_disk_free_inodes{job="lamppost-kv", instance="a:1"}', values: "400x10"}
+      - {series: 'lamppost_kv_disk_inodes{job="lamppost-kv", instance="b:1"}', values: "10000x10"}
+      - {series: 'lamppost_kv_disk_free_inodes{job="lamppost-kv", instance="b:1"}', values: "600x10"}
+      - {series: 'lamppost_kv_disk_inodes{job="lamppost-kv", instance="c:1"}', values: "0x10"}
+      - {series: 'lamppost_kv_disk_free_inodes{job="lamppost-kv", instance="c:1"}', values: "0x10"}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: LamppostDiskLowOnInodes
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations:
+              summary: "a:1 has 400 free inodes on its disk"
+              runbook: docs/pair/troubleshooting.md#a-disk-is-full
   - name: LamppostFsyncSlow fires
     interval: 1m
     input_series:

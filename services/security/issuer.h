@@ -44,6 +44,8 @@ class Issuer {
   bool Refresh(absl::Time now);
 
   const Secrets& secrets() const { return secrets_; }
+  // Why the secret file was unusable at the latest Refresh, or OK.
+  const absl::Status& read_error() const { return read_error_; }
   std::vector<TokenHash> AdminTokens() const;
 
  private:

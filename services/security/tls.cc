@@ -464,6 +464,9 @@ void ServerTls::Check() {
   const absl::Time now = absl::Now();
   if (issuer_ != nullptr && (issuer_->Refresh(now) || !load_error_.ok())) Reload();
   CheckExpiry(now);
+  absl::MutexLock lock(&mutex_);
+  file_error_ = issuer_ == nullptr ? absl::OkStatus() : issuer_->read_error();
+  file_error_.Update(load_error_);
 }
 
 void ServerTls::CheckExpiry(absl::Time now) {
@@ -494,15 +497,17 @@ TokenGate::TokenGate(std::string path, std::vector<FileWatch::FileState> known,
 
 bool TokenGate::Reload() {
   absl::StatusOr<std::optional<AccessList>> access = ReadAccess(path_);
-  const bool is_logged = access.status() == std::exchange(load_error_, access.status());
-  if (access.ok()) {
+  const absl::Status error = access.status();
+  if (error.ok()) {
     gate_.Replace(std::make_shared<Policy>(std::nullopt, *std::move(access)));
     Log(LogLevel::kInfo, "reloaded users");
-  } else if (!is_logged) {
+  } else if (error != file_error()) {
     Log(LogLevel::kError, "cannot load changed users; the previous ones stay in use",
-        {{"reason", ErrorReason(load_error_)}, {"error", std::string(load_error_.message())}});
+        {{"reason", ErrorReason(error)}, {"error", std::string(error.message())}});
   }
-  return load_error_.ok();
+  absl::MutexLock lock(&mutex_);
+  file_error_ = error;
+  return error.ok();
 }
 
 absl::StatusOr<Identity> PeerIdentity(const grpc::AuthContext& context) {

@@ -152,6 +152,12 @@ class ServerTls {
     absl::MutexLock lock(&mutex_);
     return secrets_;
   }
+  // Why Open would fail with the files as of the latest check, or OK. Meanwhile, their previous contents stay
+  // in use.
+  absl::Status file_error() const {
+    absl::MutexLock lock(&mutex_);
+    return file_error_;
+  }
   Gate* gate() { return &gate_; }
   const Gate* gate() const { return &gate_; }
   // Expiry of the certificate, or of its authority if that is earlier.
@@ -174,6 +180,7 @@ class ServerTls {
   std::shared_ptr<SSL_CTX> https_ ABSL_GUARDED_BY(mutex_);
   ClientMaterial as_client_ ABSL_GUARDED_BY(mutex_);
   Secrets secrets_ ABSL_GUARDED_BY(mutex_);
+  absl::Status file_error_ ABSL_GUARDED_BY(mutex_);
   Gate gate_;
   std::atomic<int64_t> not_after_unix_s_;
   absl::Time warned_ = absl::InfinitePast();  // Watch thread only, like the next member.
@@ -188,6 +195,11 @@ class TokenGate {
   static absl::StatusOr<std::unique_ptr<TokenGate>> Open(const std::string& access_file);
 
   Gate* gate() { return &gate_; }
+  // As in ServerTls.
+  absl::Status file_error() const {
+    absl::MutexLock lock(&mutex_);
+    return file_error_;
+  }
 
  private:
   TokenGate(std::string path, std::vector<FileWatch::FileState> known, std::optional<AccessList> access);
@@ -195,8 +207,9 @@ class TokenGate {
 
   const std::string path_;
   Gate gate_;
-  absl::Status load_error_;         // The last one, which has been logged. Watch thread only.
-  std::optional<FileWatch> watch_;  // Last, so that it is destroyed first.
+  mutable absl::Mutex mutex_;
+  absl::Status file_error_ ABSL_GUARDED_BY(mutex_);  // Has been logged.
+  std::optional<FileWatch> watch_;                   // Last, so that it is destroyed first.
 };
 
 // Returns the identity of a called server, whose chain gRPC has verified.

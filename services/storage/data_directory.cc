@@ -181,6 +181,26 @@ std::vector<std::string> SetAsideStores(const std::string& directory) {
   return paths;
 }
 
+std::vector<std::string> RestoreLeftovers(const std::string& directory) {
+  const auto device_of = [](const std::string& path) {
+    struct stat info {};
+    return lstat(path.c_str(), &info) == 0 ? info.st_dev : 0;
+  };
+  std::vector<std::string> paths;
+  // They are next to the directory, or inside it if it is a mount point.
+  for (const std::string& start : {directory + ".", directory + "/"}) {
+    std::error_code error;
+    for (fs::directory_iterator it(fs::path(start).parent_path(), error), end; it != end;
+         it.increment(error)) {
+      const std::string path = it->path();
+      const bool is_leftover = absl::StartsWith(path, start + "before-") || path == start + "restoring";
+      if (is_leftover && device_of(path) == device_of(directory)) paths.push_back(path);
+    }
+  }
+  std::sort(paths.begin(), paths.end());
+  return paths;
+}
+
 absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end) {
   if (std::error_code error; fs::exists(fs::path(directory) / kUnfinishedFolder, error))
     return SetStoreAside(directory);
@@ -354,7 +374,7 @@ absl::Status CheckLogFile(const std::string& path, uint64_t bytes_min) {
   return CheckLogContent(content, path, {}, bytes_min);
 }
 
-absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) {
+absl::StatusOr<DiskSpace> MeasureDisk(const std::string& directory) {
   struct statvfs info {};
   int result = 0;
   do {
@@ -368,7 +388,13 @@ absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) {
                      absl::StrCat("cannot determine the free space of ", directory, ": ",
                                   std::generic_category().message(error)));
   }
-  return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
+  return DiskSpace{uint64_t{info.f_bavail} * info.f_frsize, info.f_files, info.f_favail};
+}
+
+absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) {
+  const absl::StatusOr<DiskSpace> space = MeasureDisk(directory);
+  if (!space.ok()) return space.status();
+  return space->UsableBytes();
 }
 
 }  // namespace lamppost::kv

@@ -33,6 +33,9 @@ absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end = Log
 absl::Status SetStoreAside(const std::string& directory);
 // Returns the sorted paths of the folders that SetStoreAside has created.
 std::vector<std::string> SetAsideStores(const std::string& directory);
+// Returns the sorted paths of the directories that restores have left on the volume of the data directory:
+// previous stores, and unfinished new ones. REQUIRES: the path is canonical.
+std::vector<std::string> RestoreLeftovers(const std::string& directory);
 
 // Runs one of the functions above with the directory's lock. FAILED_PRECONDITION (DATA_DIR_IN_USE).
 absl::Status WithLock(const std::string& directory,
@@ -61,8 +64,24 @@ uint64_t ReadLittleEndian(absl::string_view bytes);
 // it.
 absl::Status CheckLogFile(const std::string& path, uint64_t bytes_min = 0);
 
-// Returns the free disk space of the directory's file system in bytes, without the blocks reserved for root.
-// NOT_FOUND if the directory is missing, UNAVAILABLE (STORAGE_FAILED) on system errors. Thread-safe.
+// What is free on a file system, without the blocks and inodes that are reserved for root.
+struct DiskSpace {
+  // Enough for the files that running flushes and compactions still create, and for a restart.
+  static constexpr uint64_t kReserveInodes = 32;
+
+  uint64_t free_bytes = 0;
+  uint64_t inodes = 0;  // 0: the file system has no fixed number of inodes, like btrfs.
+  uint64_t free_inodes = 0;
+
+  bool IsOutOfInodes() const { return inodes > 0 && free_inodes < kReserveInodes; }
+  // A store cannot use free bytes without creating files, so a disk without inodes is treated as full.
+  uint64_t UsableBytes() const { return IsOutOfInodes() ? 0 : free_bytes; }
+};
+
+// Measures the directory's file system. NOT_FOUND if the directory is missing, UNAVAILABLE (STORAGE_FAILED)
+// on system errors. Thread-safe.
+absl::StatusOr<DiskSpace> MeasureDisk(const std::string& directory);
+// Returns the UsableBytes of MeasureDisk, or its error.
 absl::StatusOr<uint64_t> FreeBytes(const std::string& directory);
 
 }  // namespace lamppost::kv

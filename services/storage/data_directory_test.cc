@@ -28,6 +28,12 @@ TEST(DiskSpaceTest, ReportsZeroForAFileSystemWithoutBlocks) {
   EXPECT_EQ(*bytes, 0u);
 }
 
+TEST(DiskSpaceTest, BytesAreUnusableWithoutInodesUnlessTheFileSystemReportsNone) {
+  EXPECT_EQ((DiskSpace{.free_bytes = 7, .inodes = 1000, .free_inodes = 31}.UsableBytes()), 0u);
+  EXPECT_EQ((DiskSpace{.free_bytes = 7, .inodes = 1000, .free_inodes = 32}.UsableBytes()), 7u);
+  EXPECT_EQ((DiskSpace{.free_bytes = 7, .inodes = 0, .free_inodes = 0}.UsableBytes()), 7u);
+}
+
 TEST(DiskSpaceTest, ReportsAMissingDirectory) {
   const absl::StatusOr<uint64_t> bytes = FreeBytes(::testing::TempDir() + "/nothing-here");
   EXPECT_EQ(bytes.status().code(), absl::StatusCode::kNotFound);

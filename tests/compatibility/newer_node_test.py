@@ -135,6 +135,7 @@ class NewerNodeTest(ServerTest):
             a.start()
             wait_for("the refusal", lambda: re.search("cannot serve clients.*incompatible release", a.log()))
             self.assertIn("a record from an incompatible release", a.cli("health", exit_codes=VERDICTS[1:]))
+            self.assertEqual(a.json("status")["pair"]["witness"]["problem_kind"], "WITNESS_PROBLEM_INCOMPATIBLE_RECORD")
             self.assertEqual(witness.post(KV + "Get", key=key)["value"], distant)
             a.cli("hand-over", "--force", "A", "--yes")
             self.assertEqual(a.call("INCR", "id"), 1)

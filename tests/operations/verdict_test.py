@@ -75,6 +75,19 @@ class WithoutWitnessTest(VerdictTest):
         node = self.launch(RedisNode("A", "--peers", peer, "--failover-wait", "forever"))
         self.await_verdict(node, NOT_SERVED, f"{peer} is down or unreachable; A is waiting for a primary")
 
+    def test_a_peer_whose_name_does_not_resolve(self):
+        node = self.launch(RedisNode("A", "--peers", "peer.invalid:8000", "--failover-wait", "forever"))
+        self.await_verdict(node, NOT_SERVED,
+                           r"A cannot resolve the name peer\.invalid of its peer; A is waiting for a primary")
+        self.assertNotIn("force", run(node, "health").stderr)
+
+    def test_a_short_disk_with_the_leftovers_of_restores(self):
+        node = self.launch(RedisNode("A", "--disk-reserve-bytes", 1 << 50))
+        wait_for("the store", lambda: "is full" in run(node, "health").stdout)
+        for name in "data.before-1", "data.restoring", "data/before-2", "other.before-1":
+            (node.folder / name).mkdir()
+        self.assertIn(": {0}.before-1, {0}.restoring, {0}/before-2. ".format(node.data), run(node, "health").stderr)
+
     def test_full_disks(self):
         enter_mount_namespace()
         a, b = self.enterContext(cluster("AB", kind=SmallDiskNode))

@@ -90,7 +90,8 @@ Verdict JudgeWithPeers(Context* context, const std::vector<NodeStatus>& nodes) {
   for (const NodeStatus& node : nodes) {
     for (const kv::v1::PeerStatus& peer : node.result.response.peers()) {
       const absl::StatusOr<Address> address = ParseAddress(peer.address());
-      const bool may_be_foreign = peer.state() == kv::v1::PEER_STATE_REFUSED && !WaitsToReachNode(peer);
+      const bool may_be_foreign = peer.state() == kv::v1::PEER_STATE_REFUSED && !WaitsToReachNode(peer) &&
+                                  peer.refusal() != kv::v1::SYNC_REFUSAL_STORAGE;
       if (!address.ok() || may_be_foreign || HasAnswerOf(nodes, peer.node_id()) ||
           !asked.insert(address->HostPort()).second) {
         continue;
@@ -732,6 +733,9 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
                                      " to run without a replica loses the acknowledged writes that only the "
                                      "other node has, so locks and ids may be issued twice.\n");
   warning += contents;
+  if (std::ranges::any_of(survivor.peers(), &kv::v1::PeerStatus::name_unresolved))
+    absl::StrAppend(&warning, node_id,
+                    " cannot resolve the name of the other node, which may still be serving.\n");
   const auto& named = survivor.pair().witness().named();
   if (named.size() == 1 && named[0] != survivor.node_id()) {
     const std::string peer_id = Printable(named[0]);

@@ -172,8 +172,7 @@ bool WaitsForPrimary(const kv::v1::StatusResponse& status) {
 std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
   const kv::v1::WitnessStatus& witness = status.pair().witness();
   if (witness.url().empty() || absl::c_linear_search(witness.named(), status.node_id())) return "";
-  // The status has no field for this case, so the server's message must keep this phrase.
-  if (absl::StrContains(witness.problem(), "a record from an incompatible release"))
+  if (witness.problem_kind() == kv::v1::WITNESS_PROBLEM_INCOMPATIBLE_RECORD)
     return "the witness has a record from an incompatible release";
   if (!witness.answers()) return "the witness is unavailable";
   if (witness.named().empty()) return "the witness has no record of its data";
@@ -189,8 +188,11 @@ bool IsAloneWithEveryWrite(const kv::v1::StatusResponse* primary) {
          primary->set_aside().empty();
 }
 
-// Whether `lamppost hand-over --force` would accept this node.
+// Whether `lamppost hand-over --force` would accept this node, and the verdict may name that command. A peer
+// whose name does not resolve may well be serving.
 bool MayForce(const ClusterPicture& cluster, const std::string& name) {
+  if (absl::c_any_of(cluster.reports(), [](const auto& each) { return each.peer->name_unresolved(); }))
+    return false;
   const kv::v1::StatusResponse* const survivor = cluster.AnswerOf(name);
   if (survivor == nullptr) return cluster.Runs(name);
   return absl::c_all_of(cluster.answers(), [&](const kv::v1::StatusResponse* other) {
@@ -267,6 +269,10 @@ constexpr char kDown[] = "docs/pair/troubleshooting.md#a-node-is-down";
 constexpr char kCut[] = "docs/pair/troubleshooting.md#the-network-is-partitioned";
 constexpr char kClosedPort[] = "docs/pair/troubleshooting.md#a-port-is-closed";
 constexpr char kBehind[] = "docs/pair/troubleshooting.md#a-node-is-behind";
+constexpr char kName[] = "docs/pair/troubleshooting.md#a-name-does-not-resolve";
+constexpr char kFile[] = "docs/pair/troubleshooting.md#a-node-could-not-start-again";
+constexpr char kRecord[] = "docs/pair/troubleshooting.md#the-witness-has-an-incompatible-record";
+constexpr char kEmptyStart[] = "docs/pair/troubleshooting.md#the-nodes-have-started-empty";
 constexpr char kSlow[] = "docs/pair/troubleshooting.md#a-node-is-slow";
 constexpr char kWitness[] = "docs/pair/troubleshooting.md#the-witness-does-not-protect-the-pair";
 constexpr char kNoService[] = "docs/pair/troubleshooting.md#no-node-is-serving";
@@ -288,6 +294,19 @@ std::string WithSection(absl::string_view advice, const char* section) {
   return absl::StrCat(advice, " See ", section, ".");
 }
 
+// Extends advice for a node that is short of disk space by the directories that the node no longer uses.
+std::string WithLeftovers(std::string advice, const kv::v1::StatusResponse& status) {
+  if (!status.disk().restore_leftovers().empty()) {
+    absl::StrAppend(&advice, " Delete what restores have left behind, unless you still need that data: ",
+                    absl::StrJoin(status.disk().restore_leftovers(), ", "), ".");
+  }
+  if (!status.set_aside().empty()) {
+    absl::StrAppend(&advice, " Run 'lamppost rescue' on each quarantined store, and then delete it: ",
+                    absl::StrJoin(status.set_aside(), ", "), ".");
+  }
+  return advice;
+}
+
 // Collects the findings, the most urgent first. A cause precedes its effects, so that the first finding
 // explains the verdict.
 class FindingSearch {
@@ -296,6 +315,7 @@ class FindingSearch {
 
   std::vector<Verdict::Finding> Run() && {
     FindDeletedFiles();
+    FindUnresolvedNames();
     ForEachAnswer(&FindingSearch::FindLoss);
     ForEachAnswer(&FindingSearch::FindUnfinishedRestore);
     if (has_unfinished_restore_) return std::move(findings_);
@@ -312,7 +332,9 @@ class FindingSearch {
     // Each of the findings above can cause these.
     if (findings_.empty()) ForEachAnswer(&FindingSearch::FindUnreadyFailover);
     if (findings_.empty()) FindImpairedPeers();
+    FindUnusableFiles();
     FindWrongClocks();
+    ForEachAnswer(&FindingSearch::FindUnrestoredBackup);
     FindDifferingSettings();
     FindOldSecrets();
     ForEachAnswer(&FindingSearch::FindLateBackup);
@@ -327,6 +349,8 @@ class FindingSearch {
   static constexpr uint64_t kStartMs = 10'000;
   static constexpr int64_t kClockErrorMsMax = 1000;
   static constexpr char kWait[] = "Wait; 'lamppost health --wait 1h' returns once the nodes are healthy.";
+  static constexpr char kFreeSpace[] = "Enlarge the volume, or delete keys.";
+  static constexpr char kFreeInodes[] = "Delete files of other programs, or enlarge the volume.";
   static constexpr char kClearFaults[] =
       "A fault has been injected; run 'lamppost fault clear' to remove it.";
 
@@ -355,6 +379,18 @@ class FindingSearch {
         {absl::StrCat(WithVerb(names, "has no copy on its disk", "have no copy on their disks"),
                       ", because files of the store were deleted, so save a snapshot before any restart"),
          absl::StrCat("On the host of ", *names.begin(), ", run 'lamppost snapshot save ~/last.snapshot'.")});
+  }
+
+  // The peer then also looks like a lost node, a closed port or a network partition.
+  void FindUnresolvedNames() {
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (!peer->name_unresolved()) continue;
+      const std::string host = ParseAddress(peer->address()).value_or(Address()).host;
+      Add(section::kName,
+          {absl::StrCat(from, " cannot resolve the name ", host, " of its peer"),
+           absl::StrCat("Check DNS and /etc/hosts on the host of ", from,
+                        ", and the name in its --peers. If the peer is a container, start that container.")});
+    }
   }
 
   void FindLoss(const kv::v1::StatusResponse& status) {
@@ -401,9 +437,12 @@ class FindingSearch {
     } else if (refusal == kv::v1::WRITE_REFUSAL_DUPLICATE_NODE_ID) {
       Add(section::kRejection,
           {"two processes have the id " + id, "Stop the duplicate process, which rejects writes."});
+    } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL && status.disk().out_of_inodes()) {
+      Add(section::kFullDisk,
+          {absl::StrCat("the disk of ", id, " has run out of inodes"), WithLeftovers(kFreeInodes, status)});
     } else if (refusal == kv::v1::WRITE_REFUSAL_DISK_FULL) {
       Add(section::kFullDisk,
-          {absl::StrCat("the disk of ", id, " is full"), "Enlarge the volume, or delete keys."});
+          {absl::StrCat("the disk of ", id, " is full"), WithLeftovers(kFreeSpace, status)});
     } else if (!status.damage().empty() || status.state() == kv::v1::NODE_STATE_DAMAGED) {
       Add(section::kDamage,
           {absl::StrCat("the store of ", id, " is corrupt"), "Check its disk and its log."});
@@ -449,7 +488,11 @@ class FindingSearch {
 
   void FindClosedPorts() {
     for (const std::string& node : cluster_.members()) {
-      const NodeNames peers = PeersLockedOutOf(node);
+      NodeNames peers = PeersLockedOutOf(node);
+      std::erase_if(peers, [&](const std::string& peer) {
+        const Report* const inward = cluster_.ReportOf(peer, node);
+        return inward != nullptr && inward->peer->name_unresolved();
+      });
       if (peers.empty()) continue;
       std::string tried;  // The address that the peers try, if one of them has answered.
       for (const std::string& peer : peers) {
@@ -492,7 +535,8 @@ class FindingSearch {
   void FindLostMembers() {
     NodeNames lost;
     for (const Report& report : cluster_.reports()) {
-      if (!IsRejection(report) && !cluster_.Runs(report.to)) lost.insert(report.to);
+      if (IsRejection(report) || report.peer->name_unresolved()) continue;
+      if (!cluster_.Runs(report.to)) lost.insert(report.to);
     }
     if (lost.empty()) return;
     const std::string text = WithVerb(lost, "is down or unreachable", "are down or unreachable");
@@ -514,7 +558,7 @@ class FindingSearch {
     NodeNames starting;
     for (const Report& report : cluster_.reports()) {
       if (report.IsReached() || IsRejection(report) || !cluster_.Runs(report.to)) continue;
-      if (IsLockedOut(report.from, report.to)) continue;
+      if (report.peer->name_unresolved() || IsLockedOut(report.from, report.to)) continue;
       bool is_start = false;
       for (const std::string& end : {report.from, report.to}) {
         if (!HasJustStarted(end)) continue;
@@ -596,7 +640,15 @@ class FindingSearch {
 
   void FindSilentWitness(const kv::v1::StatusResponse& status) {
     const kv::v1::PairStatus& pair = status.pair();
-    if (pair.has_witness() && !pair.witness().answers()) AddWitnessProblem(pair.witness());
+    if (!pair.has_witness() || pair.witness().answers()) return;
+    if (pair.witness().problem_kind() != kv::v1::WITNESS_PROBLEM_INCOMPATIBLE_RECORD)
+      return AddWitnessProblem(pair.witness());
+    // The record may say that one node has writes that the other node is missing.
+    const bool are_in_sync = !pair.primary().empty() && pair.in_sync_size() == 2;
+    Add(section::kRecord,
+        {pair.witness().problem(),
+         are_in_sync ? "Both nodes are in sync, so keep them running, and empty the witness."
+                     : "Bring both nodes in sync with the same release, and only then empty the witness."});
   }
 
   void AddWitnessProblem(const kv::v1::WitnessStatus& witness) {
@@ -632,6 +684,39 @@ class FindingSearch {
     }
   }
 
+  // The level is kUnsafe, so that `health --wait` stops a rolling restart.
+  void FindUnusableFiles() {
+    const auto add = [this](const std::string& name, const std::string& error) {
+      if (error.empty()) return;
+      Add(section::kFile,
+          {absl::StrCat(name, " could not start again, because it cannot load a file (", error, ")"),
+           absl::StrCat("Fix the file on the host of ", name, " before any restart.")});
+    };
+    for (const kv::v1::StatusResponse* status : cluster_.answers())
+      add(status->node_id(), status->file_error());
+    for (const auto& [from, to, peer] : cluster_.reports()) {
+      if (cluster_.AnswerOf(to) == nullptr) add(to, peer->file_error());
+    }
+    for (const kv::v1::StatusResponse* status : cluster_.answers())
+      add("the witness", status->pair().witness().file_error());
+  }
+
+  void FindUnrestoredBackup(const kv::v1::StatusResponse& status) {
+    const std::string& path = status.backup().unrestored();
+    if (path.empty()) return;
+    Add(section::kEmptyStart,
+        {absl::StrCat(status.node_id(),
+                      " has started empty, although its host has an earlier backup with keys"),
+         absl::StrCat(
+             "To get that data back, stop your application, and ",
+             status.has_pair()
+                 ? absl::StrCat("run 'lamppost restore ", path, "' on the host of ", status.node_id())
+                 : "restore " + path,
+             ". To keep the current data and dismiss this warning, move that backup and the older ones to "
+             "another directory."),
+         Verdict::Level::kNeedsAttention});
+  }
+
   void FindWrongClocks() {
     for (const auto& [from, to, peer] : cluster_.reports()) {
       if (std::abs(SignedMsOf(peer->clock_offset())) <= kClockErrorMsMax) continue;
@@ -665,19 +750,21 @@ class FindingSearch {
     const std::string& id = status.node_id();
     if (status.state() == kv::v1::NODE_STATE_REMOVED) return;
     if (backup.failed() || backup.overdue()) {
+      const std::string advice = absl::StrCat("On the host of ", id, ", ", StepBeforeBackup(backup),
+                                              ", and then run 'systemctl start lamppost-backup'.");
       Add(section::kBackup,
           {backup.failed()         ? absl::StrCat("the latest backup of ", id, " has failed")
            : backup.has_saved_at() ? absl::StrCat("the backup of ", id, " is overdue (the newest is from ",
                                                   BackupTime(backup), ")")
                                    : absl::StrCat("the first backup of ", id, " is overdue"),
-           absl::StrCat("On the host of ", id, ", ", StepBeforeBackup(backup),
-                        ", and then run 'systemctl start lamppost-backup'."),
+           backup.missing_bytes() > 0 ? WithLeftovers(advice, status) : advice,
            Verdict::Level::kNeedsAttention});
     }
     if (backup.missing_bytes() == 0) return;
     Add(section::kBackup,
         {absl::StrCat("the next backup of ", id, " may not fit on its disk"),
-         absl::StrCat("On the host of ", id, ", ", StepToMakeRoom(backup), "."), Verdict::Level::kSafe});
+         WithLeftovers(absl::StrCat("On the host of ", id, ", ", StepToMakeRoom(backup), "."), status),
+         Verdict::Level::kSafe});
   }
 
   static std::string StepToMakeRoom(const kv::v1::BackupStatus& backup) {
@@ -715,13 +802,20 @@ class FindingSearch {
       warn(section::kFullDisk,
            absl::StrCat("--redis-maxmemory is ", RoundedByteSize(status.redis().maxmemory_bytes()),
                         ", but the disk of ", id, " has space for only ", RoundedByteSize(room_bytes)),
-           "Lower the limit, or enlarge the volume, because a full disk rejects writes and evicts nothing.");
+           WithLeftovers("Lower the limit, or enlarge the volume, because a full disk rejects writes and "
+                         "evicts nothing.",
+                         status));
     }
     if (status.disk().nearly_full() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
       warn(section::kFullDisk,
            absl::StrCat("the disk of ", id, " is nearly full (", RoundedByteSize(status.disk().free_bytes()),
                         " free)"),
-           "Enlarge the volume, or delete keys.");
+           WithLeftovers(kFreeSpace, status));
+    }
+    if (status.disk().low_on_inodes() && status.write_refusal() != kv::v1::WRITE_REFUSAL_DISK_FULL) {
+      warn(section::kFullDisk,
+           absl::StrCat("the disk of ", id, " is low on inodes (", status.disk().free_inodes(), " free)"),
+           WithLeftovers(kFreeInodes, status));
     }
     if (MsOf(status.clock_lead()) > uint64_t{kClockErrorMsMax}) {
       warn(section::kClocks,

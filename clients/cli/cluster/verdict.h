@@ -24,8 +24,9 @@ struct NodeStatus {
 
 struct Verdict {
   // From best to worst. Users see them as Healthy, Needs attention, Degraded, Unavailable and No verdict.
-  // kNeedsAttention: the nodes are in sync, but their settings differ, a host trusts an old secret, or a
-  // backup is late. kUnknown: the caller has asked only a witness.
+  // kNeedsAttention: the nodes are in sync, but their settings differ, a host trusts an old secret, a
+  // backup is late, or the nodes have started empty beside a backup. kUnknown: the caller has asked only a
+  // witness.
   enum class Level { kSafe, kNeedsAttention, kUnsafe, kNotServed, kUnknown };
 
   struct Finding {

@@ -331,6 +331,60 @@ TEST_F(VerdictTest, NamesOnlyAForceThatTheCommandAccepts) {
               ::testing::AllOf(HasSubstr("--force A"), ::testing::Not(HasSubstr("--force B"))));
 }
 
+TEST_F(VerdictTest, NamesAnUnusableFileAlsoIfOnlyAPeerReportsIt) {
+  const std::string error = "file_error: 'access: bad role'";
+  const std::string rest =
+      " could not start again, because it cannot load a file (access: bad role); A is the primary.";
+  EXPECT_EQ(Sentence({Answer('A', "B", in_sync_, error)}), "Degraded: B" + rest);
+  EXPECT_EQ(Sentence({Answer('A', "B", in_sync_ + Pair("witness { answers: true " + error + " }"))}),
+            "Degraded: the witness" + rest);
+  EXPECT_EQ(ExitCodeOf(JudgeCluster({Answer('A', "B", in_sync_, error), Answer('B', "A", in_sync_)})),
+            kExitDone)
+      << "B's own answer is newer";
+}
+
+TEST_F(VerdictTest, AnUnresolvedNameIsTheOnlyCauseAndLeadsToNoForce) {
+  const std::string unresolved = absl::StrCat(kLost, "name_unresolved: true");
+  const std::string joining = "state: NODE_STATE_JOINING";
+  const NodeStatus a = Answer('A', "B", joining + Pair(""), unresolved);
+  for (const std::vector<NodeStatus>& nodes : std::vector<std::vector<NodeStatus>>{
+           {a},
+           {a, Answer('B', "A", joining + Pair(""))},
+           {a, Answer('B', "A", joining + Pair(""), kRefused + std::string("NOT_AT_ADDRESS"))},
+           {Answer('A', "B", joining + Pair("loss { description: 'lost' node_to_force: 'A' }"),
+                   unresolved)}}) {
+    const Verdict verdict = JudgeCluster(nodes);
+    EXPECT_THAT(verdict.sentence,
+                ::testing::StartsWith("Unavailable: A cannot resolve the name B of its peer;"));
+    EXPECT_THAT(FormatVerdict(verdict, Colour::kOff) + NextStep(verdict),
+                ::testing::Not(::testing::ContainsRegex("--force|is down|partition|firewall")));
+  }
+}
+
+TEST_F(VerdictTest, ListsLeftoversOnlyIfTheDiskIsShort) {
+  const auto text_with = [](const std::string& problem) {
+    const std::string leftovers = "set_aside: 'kv/damaged-1' disk { restore_leftovers: 'kv.before-1' } ";
+    return FormatVerdict(JudgeCluster({Answer('A', "", leftovers + problem)}), Colour::kOff);
+  };
+  EXPECT_THAT(text_with(""), ::testing::Not(::testing::HasSubstr("kv.before-1")));
+  for (const std::string problem : {"disk { nearly_full: true }", "disk { low_on_inodes: true }",
+                                    "write_refusal: WRITE_REFUSAL_DISK_FULL", "backup { missing_bytes: 1 }",
+                                    "backup { missing_bytes: 1 failed: true }"})
+    EXPECT_THAT(text_with(problem), ::testing::ContainsRegex("kv.before-1.*delete it: kv/damaged-1"));
+}
+
+TEST_F(VerdictTest, AdvisesEmptyingAWitnessWithAnIncompatibleRecordOnlyOnceTheNodesAreInSync) {
+  using ::testing::HasSubstr;
+  const std::string witness =
+      Pair("witness { url: 'w' problem: 'any words' problem_kind: WITNESS_PROBLEM_INCOMPATIBLE_RECORD }");
+  EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", in_sync_ + witness)})),
+              HasSubstr("keep them running, and empty the witness"));
+  const Verdict waiting = JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + witness, kLost)});
+  EXPECT_THAT(waiting.sentence, HasSubstr("because the witness has a record from an incompatible release"));
+  EXPECT_THAT(NextStep(waiting), ::testing::StartsWith("Bring the other node back."));
+  EXPECT_THAT(waiting.findings.back().advice, HasSubstr("only then empty the witness"));
+}
+
 TEST_F(VerdictTest, ConnectedNodesCanBeUnsafe) {
   const auto first_finding = [](const std::vector<NodeStatus>& nodes) {
     const Verdict verdict = JudgeCluster(nodes);

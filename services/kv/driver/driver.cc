@@ -778,19 +778,26 @@ void Driver::CheckDisk() {
   next_disk_check_ms_ = MonotonicMs() + kDiskCheckMs;
   if (options_.data_directory.empty()) return;
   const bool are_files_deleted = options_.are_files_deleted && options_.are_files_deleted();
-  const absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
-  if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
-  meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
-  const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
+  const absl::StatusOr<DiskSpace> space = MeasureDisk(options_.data_directory);
+  if (!space.ok()) return;  // Keeps the result of the previous check.
+  meter_.disk_free_bytes.store(space->free_bytes, std::memory_order_relaxed);
+  const uint64_t usable_bytes = space->UsableBytes();
+  const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(usable_bytes) : usable_bytes;
   const bool was_full = node_->is_disk_full();
-  node_->ReportFreeSpace({*free_bytes, spare_bytes, options_.disk_reserve_bytes, are_files_deleted});
+  node_->ReportFreeSpace({usable_bytes, spare_bytes, options_.disk_reserve_bytes, are_files_deleted});
   if (node_->is_disk_full() == was_full) return;
+  if (space->IsOutOfInodes()) {
+    return Log(LogLevel::kError,
+               "the disk has run out of inodes: rejecting writes; delete files of other programs, or enlarge "
+               "the volume",
+               {{"free_inodes", space->free_inodes}});
+  }
   Log(was_full ? LogLevel::kInfo : LogLevel::kError,
       was_full ? "the disk has free space again: accepting writes"
                : "the disk is full: rejecting writes except deletions; enlarge the volume, delete keys, or "
                  "lower --disk-reserve-bytes",
-      {{"free_bytes", *free_bytes},
-       {"compaction_bytes", *free_bytes - spare_bytes},
+      {{"free_bytes", usable_bytes},
+       {"compaction_bytes", usable_bytes - spare_bytes},
        {"reserve_bytes", options_.disk_reserve_bytes}});
 }
 

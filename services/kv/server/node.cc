@@ -17,6 +17,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
+#include "services/common/text.h"
 #include "services/common/version.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/databases.h"
@@ -163,6 +164,13 @@ void FillPair(const FailoverStatus& status, v1::PairStatus* pair) {
   if (!status.loss) return;
   pair->mutable_loss()->set_description(status.loss->description);
   pair->mutable_loss()->set_node_to_force(status.loss->node_to_force);
+}
+
+void FillInodes(const DiskSpace& space, v1::DiskStatus* disk) {
+  disk->set_inodes(space.inodes);
+  disk->set_free_inodes(space.free_inodes);
+  disk->set_low_on_inodes(space.free_inodes < space.inodes / 20);
+  disk->set_out_of_inodes(space.IsOutOfInodes());
 }
 
 void FillRedis(const ReplicatorView& replicator, v1::RedisStatus* redis) {
@@ -403,6 +411,12 @@ security::Gate* Node::UsersGate() const {
   return token_gate_ == nullptr ? nullptr : token_gate_->gate();
 }
 
+std::string Node::FileError() const {
+  absl::Status error = tls_ == nullptr ? absl::OkStatus() : tls_->file_error();
+  if (token_gate_ != nullptr) error.Update(token_gate_->file_error());
+  return Printable(error.message());
+}
+
 absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
   storage_options.block_cache_bytes = storage_options.record_cache_bytes = settings_.cache_bytes / 2;
@@ -592,13 +606,19 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   if (tls_ != nullptr) options.gate = tls_->gate();
   options.authorities_file = settings_.tls.authorities;
   options.on_answer = [this](const WitnessAnswer& answer) {
-    driver_->PostToFailover([answer](RawNode* node) { node->failover_inputs()->Receive(answer); })
-        .IgnoreError();
+    const auto receive = [this, answer](RawNode* node) {
+      is_witness_record_incompatible_ =
+          answer.version && !DecodeWitnessRecord(replicator_->options().protocol, answer.record);
+      node->failover_inputs()->Receive(answer);
+    };
+    driver_->PostToFailover(receive).IgnoreError();
   };
   predecessors_ = std::make_unique<Predecessors>(settings_.data_directory, options,
                                                  WitnessCaller{settings_.cluster, settings_.node_id, {}});
   options.on_status = [this](const v1::StatusResponse& status) {
     if (tls_ != nullptr) witness_secrets_.Observe(tls_->secrets(), status);
+    absl::MutexLock lock(&witness_mutex_);
+    witness_file_error_ = status.file_error();
   };
   witness_link_ = std::make_unique<WitnessLink>(std::move(options));
 }
@@ -772,6 +792,7 @@ void Node::Poll(uint64_t now_ms) {
 
 // A peer that accepts this node's Syncs knows it as a member, and so keeps its settings.
 void Node::ShareSettings(uint64_t now_ms) {
+  shared_settings_->SetFileError(FileError());
   const std::vector<Peer>& peers = replicator_->peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     if (peers[i].link().IsReplicating() && peers[i].last_refusal() == Refusal::kNone)
@@ -926,6 +947,9 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
     disk->set_capacity_bytes(sample->capacity_bytes);
     disk->set_free_bytes(sample->free_bytes);
     disk->set_needed_bytes(room_bytes);
+    FillInodes(MeasureDisk(directory).value_or(DiskSpace()), disk);
+    for (const std::string& path : RestoreLeftovers(storage_->directory()))
+      disk->add_restore_leftovers(Printable(path));
   }
   const std::optional<BackupState> state = ReadBackupState(settings_.backup_directory, absl::Now());
   if (!state) return;
@@ -946,6 +970,7 @@ std::function<void(const ReplicatorView&, v1::StatusResponse*)> Node::PrepareSta
   if (settings_.is_witness && secrets.size() > 1) witnessed = WitnessedClusterIds(*storage_);
   return [this, secrets, witnessed, lags = lag_watch_.PeerLags(*storage_),
           store_bytes = StoreBytes(*storage_), set_aside = SetAsideStores(storage_->directory()), of_disk,
+          backups = ReadBackupHistories(settings_.backup_directory, settings_.node_id),
           with_activity = request.with_activity()](const ReplicatorView&, v1::StatusResponse* response) {
     response->MergeFrom(of_disk);
     FillWholeStatus(lags, response);
@@ -954,14 +979,25 @@ std::function<void(const ReplicatorView&, v1::StatusResponse*)> Node::PrepareSta
     for (const std::string& path : set_aside) response->add_set_aside(path);
     if (response->has_backup())
       response->mutable_backup()->set_refused(!CheckNotOutdated(*replicator_, *driver_).ok());
+    // Until a node with a new store serves, it may still receive the data from its peer.
+    if (response->has_backup() && response->state() == v1::NODE_STATE_SERVING) {
+      const StoreHistory own = {replicator_->cluster_id().value, replicator_->version_vector(),
+                                settings_.clock == ClockKind::kHybrid};
+      response->mutable_backup()->set_unrestored(Printable(UnrestoredBackup(backups, own)));
+    }
+    response->set_file_error(FileError());
     for (v1::PeerStatus& peer : *response->mutable_peers()) {
+      peer.set_name_unresolved(links_->IsNameUnresolved(peer.address()));
       if (peer.health() != v1::HEALTH_UNREACHABLE || peer.refusal() == v1::SYNC_REFUSAL_STORAGE)
         shared_settings_->FillPeer(&peer);
     }
     for (const security::Secret& secret : secrets) response->add_secret_tags(secret.Tag());
     for (const std::string& id : witnessed) response->add_witnessed_cluster_ids(id);
-    if (response->pair().has_witness())
-      witness_secrets_.Fill(secrets, response->cluster_id(), response->mutable_pair()->mutable_witness());
+    if (response->pair().has_witness()) {
+      v1::WitnessStatus* const witness = response->mutable_pair()->mutable_witness();
+      witness_secrets_.Fill(secrets, response->cluster_id(), witness);
+      FillWitnessProblems(witness);
+    }
     if (with_activity) activity_->Fill(response->mutable_activity());
   };
 }
@@ -986,6 +1022,17 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
   if (failover_ != nullptr) FillPair(failover_->status(), response->mutable_pair());
   if (settings_.redis) FillRedis(*replicator_, response->mutable_redis());
   JudgeHealth(response);
+}
+
+void Node::FillWitnessProblems(v1::WitnessStatus* witness) const {
+  if (witness->url().empty()) return witness->set_problem_kind(v1::WITNESS_PROBLEM_NOT_CONFIGURED);
+  if (!witness->answers()) {
+    return witness->set_problem_kind(is_witness_record_incompatible_ ? v1::WITNESS_PROBLEM_INCOMPATIBLE_RECORD
+                                                                     : v1::WITNESS_PROBLEM_UNAVAILABLE);
+  }
+  if (!witness->problem().empty()) witness->set_problem_kind(v1::WITNESS_PROBLEM_NOT_READY);
+  absl::MutexLock lock(&witness_mutex_);
+  witness->set_file_error(witness_file_error_);
 }
 
 void Node::ObserveActivity(uint64_t now_ms) {

@@ -119,6 +119,8 @@ class Node : private Outbox {
   absl::Status OpenTls();
   // Returns the gate of the users, or null if the node has none.
   security::Gate* UsersGate() const;
+  // Returns StatusResponse.file_error. Thread-safe.
+  std::string FileError() const;
   absl::Status OpenStorage();
   absl::Status OpenReplicator();
   absl::Status Serve();
@@ -136,6 +138,7 @@ class Node : private Outbox {
       const v1::StatusRequest& request) const;
   // Driver thread only.
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
+  void FillWitnessProblems(v1::WitnessStatus* witness) const;
   void ReportAlive();
   void FollowRoute();
   void ShareSettings(uint64_t now_ms);
@@ -194,11 +197,12 @@ class Node : private Outbox {
   uint64_t next_observation_ms_ = 0;
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
-  uint64_t polled_counter_ = 0;               // Of the clock, at the latest poll.
-  bool had_events_ = false;                   // Between the latest two polls.
-  uint64_t last_refusal_ms_ = 0;              // When this node last rejected a message of another node.
-  uint64_t next_scrub_ms_ = 0;                // Limits the scrubs after suspicions.
-  std::optional<uint64_t> sending_since_ms_;  // The time of the first poll after SendRemainingWrites.
+  uint64_t polled_counter_ = 0;                  // Of the clock, at the latest poll.
+  bool had_events_ = false;                      // Between the latest two polls.
+  uint64_t last_refusal_ms_ = 0;                 // When this node last rejected a message of another node.
+  uint64_t next_scrub_ms_ = 0;                   // Limits the scrubs after suspicions.
+  std::optional<uint64_t> sending_since_ms_;     // The time of the first poll after SendRemainingWrites.
+  bool is_witness_record_incompatible_ = false;  // In the witness's latest response.
   // These for any thread.
   absl::Mutex health_mutex_;
   // The state that the health service shows, and whether the node is ready.
@@ -209,6 +213,8 @@ class Node : private Outbox {
   std::atomic<bool> is_sending_remaining_{false};
   std::atomic<bool> has_sent_remaining_{false};
   std::atomic<uint64_t> snapshot_bytes_{0};  // An estimate, as of the driver's latest poll.
+  mutable absl::Mutex witness_mutex_;
+  std::string witness_file_error_ ABSL_GUARDED_BY(witness_mutex_);  // In the witness's latest status.
   mutable absl::Mutex delivery_mutex_;
   Delivery delivery_ ABSL_GUARDED_BY(delivery_mutex_);
 };

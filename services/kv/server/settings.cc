@@ -146,8 +146,8 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
                   "Store data in DIR; if not given, in $STATE_DIRECTORY or else ./ID.lamppost")
       ->type_name("DIR");
   app->add_option("--backup-dir", flags->backup_dir,
-                  "Report in 'lamppost health' and in the metrics whether the backups in DIR are overdue or "
-                  "have failed")
+                  "Report in 'lamppost health' and in the metrics whether the backups in DIR are overdue, "
+                  "have failed, or have data that the node has started without")
       ->type_name("DIR");
   app->add_option(
          "--durability", flags->durability,

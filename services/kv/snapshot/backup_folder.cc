@@ -4,12 +4,14 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <fstream>
 #include <functional>
 #include <set>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "services/kv/snapshot/snapshot_file.h"
 
 namespace lamppost::kv {
 namespace {
@@ -46,6 +48,26 @@ std::vector<std::string> BackupsNamed(const char* ending, const std::string& fol
 std::string DayOfBackup(const std::filesystem::path& path) {
   const std::string name = path.filename();
   return name.substr(0, name.find('T'));
+}
+
+// Reads no further than the header.
+std::optional<SnapshotHeader> ReadHeaderOfBackup(const std::string& path) {
+  struct HeaderSink : SnapshotSink {
+    absl::Status Begin(const SnapshotHeader& found) override {
+      header = found;
+      return absl::CancelledError();
+    }
+    absl::Status Add(const std::string&, const Version&) override { return absl::CancelledError(); }
+
+    std::optional<SnapshotHeader> header;
+  } sink;
+  SnapshotReader reader(&sink);
+  std::ifstream file(path, std::ios::binary);
+  char bytes[4096];
+  do {
+    file.read(bytes, sizeof(bytes));
+  } while (reader.Read({bytes, static_cast<size_t>(file.gcount())}).ok() && file);
+  return sink.header;
 }
 
 }  // namespace
@@ -96,6 +118,35 @@ std::vector<std::string> SurplusBackups(const std::string& folder, const std::st
   }
   std::erase(surplus, newest);
   return surplus;
+}
+
+std::vector<BackupHistory> ReadBackupHistories(const std::string& folder, const std::string& node_id) {
+  std::vector<BackupHistory> backups;
+  for (const std::string& path : BackupsWithKeys(folder, node_id)) {
+    if (const std::optional<SnapshotHeader> header = ReadHeaderOfBackup(path)) {
+      backups.push_back(
+          {path, header->created_unix_ms, header->state.cluster_id.value, header->state.version_vector});
+    }
+  }
+  return backups;
+}
+
+// An empty start and a restore both choose a new cluster id. But a restore keeps the version vector, and a
+// version vector never loses an origin. So the store comes from a restore if one of its origins
+//   1. also occurs in a backup of another cluster id, because origins are random; or
+//   2. has ended before such a backup was saved. Suppose that a pair starts empty and takes a backup, and
+//      that the operator then restores an earlier backup. Rotation deletes the restored backup first.
+std::string UnrestoredBackup(const std::vector<BackupHistory>& backups, const StoreHistory& store) {
+  std::string newest;
+  for (const BackupHistory& backup : backups) {
+    if (backup.cluster_id == store.cluster_id) continue;
+    for (const auto& [origin, counter] : store.version_vector) {
+      const bool is_older = store.has_hybrid_clock && counter > 0 && counter / 1000 < backup.created_unix_ms;
+      if (backup.version_vector.At(origin) > 0 || is_older) return "";
+    }
+    if (newest.empty()) newest = backup.path;
+  }
+  return newest;
 }
 
 }  // namespace lamppost::kv

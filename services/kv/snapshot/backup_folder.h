@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
 
@@ -47,6 +48,28 @@ std::vector<std::string> UnfinishedBackups(const std::string& folder);
 // backups displace the daily ones. Goes by the names, and ignores files with other names.
 std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
                                         const std::string& newest, size_t keep);
+
+// What the header of a backup says about the history of its data.
+struct BackupHistory {
+  std::string path;
+  uint64_t created_unix_ms = 0;
+  uint64_t cluster_id = 0;
+  VersionVector version_vector;
+};
+
+// The same for the store of a running node.
+struct StoreHistory {
+  uint64_t cluster_id = 0;
+  VersionVector version_vector;
+  bool has_hybrid_clock = false;  // If so, the counters are microseconds since 1970.
+};
+
+// Reads the headers of the backups with keys, the newest first. Skips unreadable files.
+std::vector<BackupHistory> ReadBackupHistories(const std::string& folder, const std::string& node_id);
+// Suppose that a pair has lost its stores, and has started empty beside its backups. Returns the path of the
+// newest backup of the earlier pair. Returns an empty string if there is none, or if the store comes from a
+// restore. `backups`: the newest first. Pure.
+std::string UnrestoredBackup(const std::vector<BackupHistory>& backups, const StoreHistory& store);
 
 }  // namespace lamppost::kv
 

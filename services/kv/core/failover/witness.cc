@@ -169,7 +169,7 @@ void Witness::OnRead(const WitnessAnswer& answer) {
 // the claim ends unless this node is forced.
 void Witness::OnUnknownRecord() {
   has_claim_ &= is_forced_;
-  Fail("has a record from an incompatible release; run that release, or stop one node and force the other");
+  Fail("has a record from an incompatible release");
   if (has_claim_) Write({store_});
 }
 

@@ -18,6 +18,14 @@ constexpr uint64_t kShortFsyncMs = 5;
 constexpr size_t kBusyWrites = 8;
 
 absl::Status DiskFull(const RawNode::FreeSpace& space) {
+  // The host also reports a disk without free inodes as having no free bytes.
+  if (space.free_bytes == 0) {
+    return MakeRetryableError(
+        absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
+        "the disk is full: it has no free space or no free inodes; delete files of other "
+        "programs, or enlarge the volume",
+        1000);
+  }
   return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
                             absl::StrCat("the disk is full: ", space.free_bytes >> 20,
                                          " MiB are free, but the node needs ", space.reserve_bytes >> 20,

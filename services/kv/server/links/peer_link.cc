@@ -469,6 +469,13 @@ bool PeerLinks::IsSendingSince(uint64_t ms) {
   });
 }
 
+bool PeerLinks::IsNameUnresolved(const std::string& address) {
+  absl::MutexLock lock(&mutex_);
+  return std::ranges::any_of(slots_, [&](const Slot& slot) {
+    return slot.link != nullptr && slot.link->address_text() == address && !slot.link->IsNameResolved();
+  });
+}
+
 PeerLink* PeerLinks::ConnectedLink() {
   for (const Slot& slot : slots_) {
     if (slot.link != nullptr && slot.link->IsConnected()) return slot.link.get();

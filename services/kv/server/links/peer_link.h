@@ -67,6 +67,9 @@ class PeerLink {
   void Share(const std::shared_ptr<const internal::v1::ShareSettingsRequest>& settings, uint64_t now_ms);
   // Whether the stream is connected. Thread-safe.
   bool IsConnected() { return ConnectedStream() != nullptr; }
+  const std::string& address_text() const { return address_text_; }
+  // Whether the link knows an IP address of the peer.
+  bool IsNameResolved() const { return resolver_.targets().ok(); }
   // Returns a channel to the address of the stream, with a connection of its own and for responses of any
   // size. Any thread may call it, but not at the same time as Poll.
   std::shared_ptr<grpc::Channel> NewChannel(
@@ -134,6 +137,8 @@ class PeerLinks {
              uint64_t now_ms);
   // As in HeartbeatLink, for any peer.
   bool IsSendingSince(uint64_t ms);
+  // Whether the link to this address, as in Peer::address, has never resolved the host name.
+  bool IsNameUnresolved(const std::string& address);
   // For the Proxy of a pair, which has one peer. credentials: returns those for a new channel, or null for
   // plain text. It runs on any thread.
   PrimaryLink LinkToPeer(std::function<std::shared_ptr<grpc::ChannelCredentials>()> credentials);

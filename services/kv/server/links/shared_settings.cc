@@ -88,11 +88,19 @@ void SharedSettings::FillPeer(v1::PeerStatus* peer) {
   for (const std::string& text : DescribeDifferences(*Own(), found->second)) peer->add_differences(text);
   *peer->mutable_secret_tags() = found->second.secret_tags();
   peer->set_files_deleted(found->second.files_deleted());
+  peer->set_file_error(found->second.file_error());
 }
 
 void SharedSettings::NoteFilesDeleted() {
   auto own = std::make_shared<internal::v1::ShareSettingsRequest>(*own_);
   own->set_files_deleted(true);
+  own_ = std::move(own);
+}
+
+void SharedSettings::SetFileError(const std::string& error) {
+  if (own_->file_error() == error) return;
+  auto own = std::make_shared<internal::v1::ShareSettingsRequest>(*own_);
+  own->set_file_error(error);
   own_ = std::move(own);
 }
 

@@ -44,7 +44,9 @@ class SharedSettings {
   const std::shared_ptr<const internal::v1::ShareSettingsRequest>& Own();
   // From now on, the settings tell the peers that files of this node's store were deleted.
   void NoteFilesDeleted();
-  // Adds the differences, the secrets and the deleted files of the peer, once it has sent its settings.
+  // Sets the StatusResponse.file_error that the settings tell the peers.
+  void SetFileError(const std::string& error);
+  // Adds the differences, and the peer's secrets and file problems, once the peer has sent its settings.
   void FillPeer(v1::PeerStatus* peer);
 
   // Serves ReplicationService.ShareSettings. Ignores a sender that is no member.

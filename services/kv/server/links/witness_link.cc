@@ -98,6 +98,9 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
     return Unfit("runs without --as-witness, so it would serve clients; use a lamppost-kv with that option");
   if (!status.peers().empty())
     return Unfit("has the members of a cluster in its store; restart it with an empty data directory");
+  if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL && status.disk().out_of_inodes())
+    return Unfit(
+        "rejects writes, because its disk has run out of inodes; delete files of other programs there");
   if (status.write_refusal() == v1::WRITE_REFUSAL_DISK_FULL)
     return Unfit("rejects writes, because its disk is full; free some disk space there");
   if (status.has_write_refusal() || !status.damage().empty())

@@ -62,6 +62,17 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   AddGauge(families, "lamppost_kv_damaged_stores",
            "Corrupt stores in the data directory, open or quarantined.",
            status.set_aside_size() + (status.damage().empty() ? 0 : 1));
+  AddGauge(families, "lamppost_kv_file_unusable",
+           "1 while the node could not start again, because it cannot load its secret, TLS files or users.",
+           status.file_error().empty() ? 0 : 1);
+  AddGauge(families, "lamppost_kv_backup_unrestored",
+           "1 if the nodes have started empty, although this host has a backup with keys.",
+           status.backup().unrestored().empty() ? 0 : 1);
+  AddGauge(families, "lamppost_kv_disk_inodes",
+           "Inodes on the disk of the data directory; 0: no fixed number.",
+           static_cast<double>(status.disk().inodes()));
+  AddGauge(families, "lamppost_kv_disk_free_inodes", "Free inodes on the disk of the data directory.",
+           static_cast<double>(status.disk().free_inodes()));
   AddGauge(families, "lamppost_kv_keys", "Keys with a value.", static_cast<double>(status.keys()));
   AddGauge(families, "lamppost_kv_tombstones", "Tombstones that have not been garbage collected yet.",
            static_cast<double>(status.tombstones()));
