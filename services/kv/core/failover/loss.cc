@@ -28,13 +28,18 @@ bool HasUnfinishableCatchUp(const LossEvidence& evidence) {
 }
 
 // Whether the node's latest epoch shows that an earlier store of the peer has served without this node.
+//
+// Suppose that A restores a backup, is elected, and loses power while B copies the data. A can return with a
+// new incarnation, but it has the same store, which has never served. That store still knows that it was the
+// primary. A replacement would not, because a node learns an epoch only as its primary or its replica.
 bool WasDropped(const LossEvidence& evidence) {
+  const Heartbeat& peer = evidence.detector.latest();
+  if (peer.state.epoch.primary.node_id == peer.sender.node_id) return false;
   const Epoch& epoch = evidence.state.epoch;
   const auto is_self = [&](const Origin& node) {
     return node.node_id == evidence.replicator.options().node_id;
   };
-  return epoch.number > 0 && epoch.primary != evidence.detector.latest().sender &&
-         absl::c_none_of(epoch.in_sync, is_self);
+  return epoch.number > 0 && epoch.primary != peer.sender && absl::c_none_of(epoch.in_sync, is_self);
 }
 
 // Whether the peer's lost store may have got a claim after the two nodes were last in sync. That is

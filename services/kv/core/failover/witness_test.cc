@@ -677,6 +677,7 @@ class NewPeerTest : public WitnessTest {
     ElectionState state = StateOfB(role, leader);
     state.is_in_sync = false;
     state.is_store_new = true;
+    if (role != Role::kReplica && role != Role::kPrimary) state.epoch = {};
     return state;
   }
   // Answers two reads with this record, because the first read may have begun before B's start.
@@ -805,6 +806,29 @@ TEST_F(NewPeerTest, TwoNewStoresWaitForAnOperatorIfThePairHasARecord) {
   Pass(300, NewB());
   ShowTwice("A/0000000000000001", NewB());
   EXPECT_EQ(a_->state().loss, Loss::kWritesOfPeer);
+}
+
+// B has restored a backup, and is elected while A copies it. B then restarts with a new incarnation.
+TEST_F(NewPeerTest, PrimaryThatHasNeverServedLosesNothingWithItsIncarnation) {
+  ElectionState restored = NewB(Role::kPrimary, cluster_.replicator(1).me());
+  restored.epoch = {2, restored.leader, {restored.leader}};
+  ShowTwice("", NewB());
+  Pass(300, restored);
+  ASSERT_EQ(a_->state().epoch, restored.epoch);
+  cluster_.Crash(1, testing::Notice::kAtOnce);
+  cluster_.ExchangeDisk(1, std::make_unique<MemoryStorage>());
+  ASSERT_TRUE(cluster_.Start(1).ok());
+  Pass(3000, std::nullopt);
+  ASSERT_NE(cluster_.replicator(1).me(), restored.leader);
+
+  ElectionState restarted = NewB();
+  restarted.epoch = restored.epoch;
+  Pass(300, restarted);
+  ShowTwice("", restarted);
+  EXPECT_EQ(a_->state().loss, Loss::kNone);
+
+  ShowTwice("", NewB());
+  EXPECT_EQ(a_->state().loss, Loss::kWritesOfPeer) << "a store that does not know the epoch is another store";
 }
 
 class BlankStoresTest : public NewPeerTest {
