@@ -66,13 +66,16 @@ std::string ServiceNotices::StateMessage(Readiness readiness, uint64_t now_ms) {
     next_ms_ = 0;
     if (watchdog_us_ > 0) absl::StrAppend(&message, "WATCHDOG_USEC=", watchdog_us_, "\n");
   }
-  if (!ready_ && readiness == Readiness::kReady) {
-    ready_ = true;
+  if (!first_alive_ms_) first_alive_ms_ = now_ms;
+  const bool is_ready = readiness == Readiness::kReady;
+  if (phase_ == Phase::kStarting && (is_ready || now_ms >= *first_alive_ms_ + kStartMsMax)) {
+    phase_ = Phase::kActiveButNotReady;
     next_ms_ = 0;
     message += "READY=1\n";
   }
+  if (is_ready) phase_ = Phase::kReady;
   if (now_ms < next_ms_) return message;
-  if (!ready_) {
+  if (phase_ == Phase::kStarting) {
     next_ms_ = now_ms + kStartExtensionMs / kMessagesPerPeriod;
     absl::StrAppend(&message, "EXTEND_TIMEOUT_USEC=", kStartExtensionMs * kUsPerMs, "\n");
   } else if (watchdog_us_ > 0) {
@@ -87,7 +90,9 @@ void ServiceNotices::Alive(Readiness readiness, uint64_t now_ms, absl::string_vi
   absl::MutexLock lock(&mutex_);
   if (stopping_) return;
   const std::string message = StateMessage(readiness, now_ms);
-  Send(message + StatusMessage(status));
+  // lamppost-backup.service waits while the status has this prefix.
+  const char* const prefix = phase_ == Phase::kActiveButNotReady ? "not ready: " : "";
+  Send(message + StatusMessage(absl::StrCat(prefix, status)));
 }
 
 void ServiceNotices::SuspendWatchdog(absl::string_view status) {

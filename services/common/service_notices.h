@@ -9,6 +9,7 @@
 #define LAMPPOST_SERVICES_COMMON_SERVICE_NOTICES_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/base/thread_annotations.h"
@@ -21,12 +22,17 @@ class ServiceNotices {
  public:
   enum class Readiness { kNotYet, kReady };
 
+  // The boot and package upgrades wait for the start of a service, so the start ends after this time even if
+  // the service is not ready. Until the service is ready, its status then begins with "not ready: ".
+  static constexpr uint64_t kStartMsMax = 60'000;
+
   // Reads the environment variables of systemd.
   ServiceNotices();
 
-  // Reports that the calling thread is making progress. Feeds the watchdog four times per period; until the
-  // service is ready, asks for more start-up time at the same rate. The first kReady makes the service active
-  // for good. Sends a changed status at once. now_ms: monotonic. Only blocks on systemd's socket.
+  // Reports that the calling thread is making progress. Feeds the watchdog four times per period; during
+  // the start, asks for more time at the same rate. The first kReady, or kStartMsMax after the first call,
+  // makes the service active for good. Sends a changed status at once. now_ms: monotonic. Only blocks on
+  // systemd's socket.
   void Alive(Readiness readiness, uint64_t now_ms, absl::string_view status) ABSL_LOCKS_EXCLUDED(mutex_);
 
   // Suspends the watchdog until the next Alive.
@@ -36,6 +42,8 @@ class ServiceNotices {
   void Stopping(uint64_t stop_ms) ABSL_LOCKS_EXCLUDED(mutex_);
 
  private:
+  enum class Phase { kStarting, kActiveButNotReady, kReady };
+
   // Both return a part of the message to systemd, with one assignment per line.
   std::string StateMessage(Readiness readiness, uint64_t now_ms) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::string StatusMessage(absl::string_view status) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -45,7 +53,8 @@ class ServiceNotices {
   const uint64_t watchdog_us_;  // 0: no watchdog.
 
   absl::Mutex mutex_;
-  bool ready_ ABSL_GUARDED_BY(mutex_) = false;
+  Phase phase_ ABSL_GUARDED_BY(mutex_) = Phase::kStarting;
+  std::optional<uint64_t> first_alive_ms_ ABSL_GUARDED_BY(mutex_);
   bool watchdog_suspended_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t next_ms_ ABSL_GUARDED_BY(mutex_) = 0;

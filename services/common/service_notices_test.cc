@@ -78,6 +78,19 @@ TEST_F(ServiceNoticesTest, RequestsMoreTimeUntilItIsReady) {
                                       "READY=1\nWATCHDOG=1\nSTATUS=serving\n"));
 }
 
+TEST_F(ServiceNoticesTest, EndsTheStartAfterAMinuteEvenIfItIsNotReady) {
+  SetWatchdog("4000000");
+  ServiceNotices notices;
+  notices.Alive(kNotYet, 1'000, "waiting");
+  notices.Alive(kNotYet, 60'999, "waiting");
+  EXPECT_THAT(Received(), ::testing::Each(::testing::StartsWith("EXTEND_TIMEOUT_USEC")));
+  notices.Alive(kNotYet, 61'000, "waiting");
+  notices.Alive(kNotYet, 62'000, "waiting");
+  notices.Alive(kReady, 62'050, "serving");
+  EXPECT_THAT(Received(), ElementsAre("READY=1\nWATCHDOG=1\nSTATUS=not ready: waiting\n", "WATCHDOG=1\n",
+                                      "STATUS=serving\n"));
+}
+
 TEST_F(ServiceNoticesTest, DoesNotRevokeReadiness) {
   ServiceNotices notices;
   notices.Alive(kReady, 1'000, "serving");
