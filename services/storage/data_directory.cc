@@ -19,6 +19,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "rocksdb/env.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -33,6 +34,24 @@ namespace fs = std::filesystem;
 constexpr char kSetAsidePrefix[] = "damaged-";
 // Collects the files of a store that is being set aside. While it exists, the rest of the store never opens.
 constexpr char kUnfinishedFolder[] = "setting-aside";
+
+constexpr char kStagingName[] = "restoring";
+constexpr char kFormerPrefix[] = "before-";
+// The folders of a replacement that moves each file. The successor's name says how far the replacement is:
+//
+// | the successor is called | the data directory has files of | the next step moves                    |
+// | kWaitingFolder          | the old store                   | these files into kLeavingFolder        |
+// | kEnteringFolder         | the successor                   | its other files into the directory     |
+constexpr char kWaitingFolder[] = "restoring-waiting";
+constexpr char kEnteringFolder[] = "restoring-entering";
+constexpr char kLeavingFolder[] = "restoring-leaving";
+
+// Whether this entry of a data directory belongs to no store. A server with a secret creates the folder tls
+// before it opens its store.
+bool StaysInDirectory(absl::string_view name) {
+  return name == "LOCK" || name == "lost+found" || name == "tls" || absl::StartsWith(name, kStagingName) ||
+         absl::StartsWith(name, kFormerPrefix);
+}
 
 absl::Status DirectoryError(const std::string& directory, absl::string_view what, std::error_code error) {
   absl::StatusCode code = absl::StatusCode::kUnavailable;
@@ -76,8 +95,7 @@ absl::StatusOr<DataFiles> ListDataFiles(const std::string& directory) {
   fs::directory_iterator entries(directory, error);
   for (; !error && entries != fs::directory_iterator(); entries.increment(error)) {
     const std::string name = entries->path().filename().string();
-    // A server with a secret creates the folder tls before it opens its store.
-    if (name == "LOCK" || name == "lost+found" || name == "tls") continue;
+    if (StaysInDirectory(name)) continue;
     if (name == "CURRENT") {
       files.current = true;
     } else if (absl::EndsWith(name, ".log")) {
@@ -115,6 +133,99 @@ std::error_code SyncDirectory(const fs::path& directory) {
   const std::error_code error = fd >= 0 && fsync(fd) == 0 ? std::error_code() : LastError();
   if (fd >= 0) close(fd);
   return error;
+}
+
+std::error_code RenameAndSync(const fs::path& from, const fs::path& to) {
+  std::error_code error;
+  fs::rename(from, to, error);
+  return error ? error : SyncDirectory(to.parent_path());
+}
+
+// Whether renaming the directory would fail, or would leave its volume behind.
+bool IsFixedInPlace(const std::string& directory) {
+  struct stat own {};
+  struct stat parent {};
+  if (lstat(directory.c_str(), &own) != 0) return false;
+  if (S_ISLNK(own.st_mode) ||
+      (stat((directory + "/..").c_str(), &parent) == 0 && parent.st_dev != own.st_dev))
+    return true;
+  // A bind mount can have the device of its parent. This renaming always fails, but with EXDEV only at a
+  // mount.
+  return rename((directory + "/.").c_str(), (directory + "/../.").c_str()) != 0 && errno == EXDEV;
+}
+
+// Returns what the paths of the staging directory and of the former stores begin with.
+std::string RestorePrefix(const std::string& directory) {
+  return directory + (IsFixedInPlace(directory) ? "/" : ".");
+}
+
+std::string NameFormerStore(const std::string& prefix) {
+  for (absl::Time time = absl::Now();; time += absl::Milliseconds(1)) {
+    const std::string path = absl::StrCat(prefix, kFormerPrefix,
+                                          absl::FormatTime("%Y-%m-%dT%H%M%E3SZ", time, absl::UTCTimeZone()));
+    if (access(path.c_str(), F_OK) != 0) return path;
+  }
+}
+
+std::error_code MoveStoreFiles(const fs::path& from, const fs::path& to) {
+  std::error_code error;
+  std::vector<fs::path> names;
+  for (fs::directory_iterator it(from, error), end; it != end; it.increment(error)) {
+    if (!StaysInDirectory(it->path().filename().string())) names.push_back(it->path().filename());
+  }
+  for (const fs::path& name : names) {
+    if (!error) fs::rename(from / name, to / name, error);
+  }
+  if (!error) error = SyncDirectory(to);
+  return error ? error : SyncDirectory(from);
+}
+
+// Creates a folder in which the node can complete a replacement that root has begun.
+std::error_code CreateFolderOfNode(const fs::path& folder) {
+  struct stat parent {};
+  const bool is_done = stat(folder.parent_path().c_str(), &parent) == 0 &&
+                       (mkdir(folder.c_str(), 0700) == 0 || errno == EEXIST) &&
+                       (geteuid() != 0 || lchown(folder.c_str(), parent.st_uid, parent.st_gid) == 0);
+  return is_done ? std::error_code() : LastError();
+}
+
+// Takes the remaining steps of a replacement that moves each file, if one has begun. Sets `former` if these
+// steps create a former store.
+std::error_code FinishReplacement(const fs::path& top, std::string* former) {
+  const fs::path waiting = top / kWaitingFolder, entering = top / kEnteringFolder;
+  const fs::path leaving = top / kLeavingFolder;
+  std::error_code error;
+  if (fs::exists(waiting, error)) {
+    error = MoveStoreFiles(top, leaving);
+    if (!error) error = RenameAndSync(waiting, entering);
+  }
+  if (error || !fs::exists(entering, error)) return error;
+  if (rmdir(leaving.c_str()) != 0 && errno != ENOENT)
+    error = RenameAndSync(leaving, *former = NameFormerStore(top.string() + "/"));
+  if (!error) error = MoveStoreFiles(entering, top);
+  if (!error) fs::remove(entering / "LOCK", error);
+  if (!error) fs::remove_all(entering / "tls", error);
+  if (!error) fs::remove(entering, error);
+  return error ? error : SyncDirectory(top);
+}
+
+std::error_code ReplaceFiles(const fs::path& top, fs::path successor, std::string* former) {
+  std::error_code error = FinishReplacement(top, former);
+  if (!error) error = CreateFolderOfNode(top / kLeavingFolder);
+  if (!error && successor.empty()) {
+    fs::remove_all(successor = top / kStagingName, error);
+    if (!error) error = CreateFolderOfNode(successor);
+  }
+  if (!error) error = RenameAndSync(successor, top / kWaitingFolder);
+  return error ? error : FinishReplacement(top, former);
+}
+
+std::error_code ReplaceDirectory(const std::string& directory, const std::string& successor,
+                                 std::string* former) {
+  std::error_code error;
+  if (rmdir(directory.c_str()) != 0 && errno != ENOENT)
+    error = RenameAndSync(directory, *former = NameFormerStore(directory + "."));
+  return error || successor.empty() ? error : RenameAndSync(successor, directory);
 }
 
 }  // namespace
@@ -193,7 +304,7 @@ std::vector<std::string> RestoreLeftovers(const std::string& directory) {
     for (fs::directory_iterator it(fs::path(start).parent_path(), error), end; it != end;
          it.increment(error)) {
       const std::string path = it->path();
-      const bool is_leftover = absl::StartsWith(path, start + "before-") || path == start + "restoring";
+      const bool is_leftover = absl::StartsWith(path, start + kFormerPrefix) || path == start + kStagingName;
       if (is_leftover && device_of(path) == device_of(directory)) paths.push_back(path);
     }
   }
@@ -201,7 +312,33 @@ std::vector<std::string> RestoreLeftovers(const std::string& directory) {
   return paths;
 }
 
+std::string StagingDirectory(const std::string& directory) {
+  return RestorePrefix(directory) + kStagingName;
+}
+
+std::vector<std::string> FormerStores(const std::string& directory) {
+  const fs::path prefix = RestorePrefix(directory) + kFormerPrefix;
+  std::vector<std::string> paths;
+  std::error_code error;
+  for (fs::directory_iterator it(prefix.parent_path(), error), end; it != end; it.increment(error)) {
+    if (absl::StartsWith(it->path().string(), prefix.string())) paths.push_back(it->path());
+  }
+  std::sort(paths.begin(), paths.end());
+  return paths;
+}
+
+absl::StatusOr<std::string> ReplaceStore(const std::string& directory, const std::string& successor) {
+  std::string former;
+  const std::error_code error = IsFixedInPlace(directory) ? ReplaceFiles(directory, successor, &former)
+                                                          : ReplaceDirectory(directory, successor, &former);
+  if (error) return DirectoryError(directory, "replace the store in", error);
+  return former;
+}
+
 absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end) {
+  std::string former;
+  if (const std::error_code error = FinishReplacement(directory, &former))
+    return DirectoryError(directory, "complete an interrupted restore in", error);
   if (std::error_code error; fs::exists(fs::path(directory) / kUnfinishedFolder, error))
     return SetStoreAside(directory);
   const absl::StatusOr<DataFiles> files = ListDataFiles(directory);

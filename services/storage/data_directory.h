@@ -1,4 +1,4 @@
-// Checks a RocksDB directory before RocksDB opens it, and sets a damaged store aside.
+// Checks a RocksDB directory before RocksDB opens it, sets a damaged store aside, and replaces a store.
 #ifndef LAMPPOST_SERVICES_STORAGE_DATA_DIRECTORY_H_
 #define LAMPPOST_SERVICES_STORAGE_DATA_DIRECTORY_H_
 
@@ -24,7 +24,8 @@ absl::StatusOr<std::string> PrepareDataDirectory(const std::string& directory);
 // Rejects directories that RocksDB would open with some or all data missing. DATA_LOSS (DATA_CORRUPT):
 // CURRENT, its MANIFEST or every log is missing although there was a database, or a log is damaged or ends
 // before the position `end`. FAILED_PRECONDITION (DATA_DIR_UNUSABLE): there is no database, but there are
-// foreign files. First completes an interrupted SetStoreAside. The caller must hold the directory's lock.
+// foreign files. First completes an interrupted SetStoreAside or ReplaceStore. The caller must hold the
+// directory's lock.
 absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end = LogEnd::kDurable);
 
 // Moves all files of the store into the new folder damaged-N, so that the directory opens as an empty store.
@@ -40,6 +41,25 @@ std::vector<std::string> RestoreLeftovers(const std::string& directory);
 // Runs one of the functions above with the directory's lock. FAILED_PRECONDITION (DATA_DIR_IN_USE).
 absl::Status WithLock(const std::string& directory,
                       absl::FunctionRef<absl::Status(const std::string&)> function);
+
+// A restore builds a new store in a *staging directory*, and keeps the old store as a *former store*. Both
+// are on the volume of the data directory DIR, which must be given without a trailing slash:
+//
+// | DIR is                           | staging directory | former stores   | a replacement           |
+// | an ordinary directory or missing | DIR.restoring     | DIR.before-TIME | renames the directories |
+// | a mount point or a symbolic link | DIR/restoring     | DIR/before-TIME | moves each file         |
+
+std::string StagingDirectory(const std::string& directory);
+// Returns the paths, the oldest first.
+std::vector<std::string> FormerStores(const std::string& directory);
+
+// Makes the directory's store a former store, and puts `successor` in its place. `successor` is the staging
+// directory or a former store; if it is empty, the node gets no store. Returns the path of the new former
+// store, or an empty string if the directory was empty. Errors as for PrepareDataDirectory.
+//
+// Deletes no store. After a crash at any point, a node opens the whole old store, the whole successor, or no
+// store at all. REQUIRES: no process has either store open.
+absl::StatusOr<std::string> ReplaceStore(const std::string& directory, const std::string& successor);
 
 // Finds damage in RocksDB's log files that RocksDB would take for the end of the log.
 //
