@@ -1,6 +1,7 @@
 #include "services/kv/snapshot/restore.h"
 
 #include <fcntl.h>
+#include <lz4.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,6 +9,7 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <fstream>
 #include <memory>
 #include <optional>
 #include <system_error>
@@ -21,6 +23,7 @@
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/snapshot/snapshot_file.h"
+#include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {
@@ -110,6 +113,7 @@ class Builder : public SnapshotSink {
   absl::Status Add(const std::string& key, const Version& version) override {
     if (absl::Status status = restoration_->Add(key, version); !status.ok()) return status;
     if (restoration_->staged_bytes() < kBatchBytes) return absl::OkStatus();
+    if (absl::Status status = CheckSpace(); !status.ok()) return status;
     return storage_->Commit(restoration_->TakeBatch(), Durability::kInterval);
   }
   absl::Status Finish() {
@@ -119,6 +123,16 @@ class Builder : public SnapshotSink {
   }
 
  private:
+  absl::Status CheckSpace() const {
+    if (plan_.free_bytes_min == 0) return absl::OkStatus();
+    const absl::StatusOr<uint64_t> free_bytes = FreeBytes(plan_.data_directory);
+    if (!free_bytes.ok() || *free_bytes >= plan_.free_bytes_min + restoration_->staged_bytes())
+      return free_bytes.status();
+    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
+                     "the restored store would take the disk space that the node needs; free some disk "
+                     "space, and try again");
+  }
+
   const RestorePlan& plan_;
   RocksDbStorage* const storage_;
   std::unique_ptr<Restoration> restoration_;
@@ -221,7 +235,59 @@ absl::Status CheckCounter(const Version& version, const DataState& snapshot) {
                                       ", but the latest write of its node was ", snapshot.max_write));
 }
 
+// Reads no further than the header.
+std::optional<SnapshotHeader> ReadHeader(const fs::path& path) {
+  std::ifstream file(path, std::ios::binary);
+  SnapshotCheck check;
+  char bytes[4096];
+  while (check.header() == nullptr && file) {
+    file.read(bytes, sizeof bytes);
+    if (!check.Read({bytes, static_cast<size_t>(file.gcount())}).ok()) break;
+  }
+  return check.header() == nullptr ? std::nullopt : std::optional(*check.header());
+}
+
+// Returns the share of the file's size that is left after compression, as far as evenly spaced samples show.
+// Like the store, it compresses small blocks with LZ4.
+double SampleCompression(const std::string& path, uint64_t file_bytes) {
+  constexpr int kBlockBytes = 4096;
+  constexpr uint64_t kSamplesMax = 1024;
+  std::ifstream file(path, std::ios::binary);
+  char block[kBlockBytes];
+  char compressed[LZ4_COMPRESSBOUND(kBlockBytes)];
+  double before = 0, after = 0;
+  const uint64_t step = std::max<uint64_t>(file_bytes / kSamplesMax, kBlockBytes);
+  for (uint64_t at = 0; file.seekg(static_cast<std::streamoff>(at)).read(block, kBlockBytes); at += step) {
+    before += kBlockBytes;
+    after += LZ4_compress_default(block, compressed, kBlockBytes, sizeof compressed);
+  }
+  return before == 0 ? 1 : after / before;
+}
+
 }  // namespace
+
+uint64_t EstimateRestoredBytes(const std::string& file, const SnapshotFacts& facts) {
+  constexpr double kMargin = 1.125;  // RocksDB leaves a block uncompressed unless that saves an eighth.
+  constexpr uint64_t kIndexBytesPerRecord = 128;
+  const double data_bytes = static_cast<double>(facts.bytes) * SampleCompression(file, facts.bytes);
+  return static_cast<uint64_t>(data_bytes * kMargin) + facts.records * kIndexBytesPerRecord;
+}
+
+std::optional<DatedBackup> FindNewestBackup(const std::string& folder) {
+  std::optional<DatedBackup> newest;
+  std::error_code error, ignored;
+  for (fs::directory_iterator it(folder, error), end; it != end; it.increment(error)) {
+    // The count in the header includes expired keys and stored scripts, so the name must also be checked.
+    const fs::path& path = it->path();
+    if (path.extension() != ".snapshot" || path.stem().extension() == ".empty") continue;
+    const std::optional<SnapshotHeader> header =
+        it->is_regular_file(ignored) ? ReadHeader(path) : std::nullopt;
+    if (!header || header->state.keys == 0) continue;
+    const absl::Time created = absl::FromUnixMillis(static_cast<int64_t>(header->created_unix_ms));
+    if (!newest || created > newest->created) newest = {path, created};
+  }
+  return newest;
+}
 
 absl::StatusOr<SnapshotFacts> VerifySnapshotFile(const std::string& file, const ProgressFn& on_progress) {
   absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(file);

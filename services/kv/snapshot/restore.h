@@ -6,12 +6,14 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/time/time.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/snapshot/snapshot_file.h"
@@ -32,6 +34,8 @@ struct RestorePlan {
   uint64_t new_cluster_id = 0;
   // Called with the bytes read so far and the size of the file, which is 0 for a pipe. May be empty.
   std::function<void(uint64_t done, uint64_t total)> on_progress = {};
+  // The restore fails with RESOURCE_EXHAUSTED (DISK_FULL) before it leaves less than this free on its disk.
+  uint64_t free_bytes_min = 0;
 };
 
 struct SnapshotFacts {
@@ -46,6 +50,19 @@ struct SnapshotFacts {
 // (FILE_UNREADABLE) if it cannot be opened or is a directory; UNAVAILABLE (FILE_UNREADABLE) if reading fails.
 absl::StatusOr<SnapshotFacts> VerifySnapshotFile(
     const std::string& file, const std::function<void(uint64_t done, uint64_t total)>& on_progress = {});
+
+// Returns about how much disk space the store needs that is restored from this file, erring on the high side.
+// Reads samples of the file, to find out how well the store can compress the data.
+uint64_t EstimateRestoredBytes(const std::string& file, const SnapshotFacts& facts);
+
+struct DatedBackup {
+  std::string path;
+  absl::Time created;
+};
+
+// Returns the *.snapshot in the folder that has keys, and the latest time in its header. Skips the files
+// whose header is unreadable.
+std::optional<DatedBackup> FindNewestBackup(const std::string& folder);
 
 // Creates a node's data directory from a snapshot file. Checks the file while reading it. After an error, the
 // directory is as before. FAILED_PRECONDITION (DATA_DIR_NOT_EMPTY) unless the directory is missing or empty;

@@ -13,6 +13,7 @@
 #include "services/kv/snapshot/testing/sample.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/testing/memory_storage.h"
+#include "services/storage/testing/test_files.h"
 
 namespace lamppost::kv {
 namespace {
@@ -325,6 +326,37 @@ TEST_F(RestoreDirectoryTest, NoNodeStartsDuringTheRestore) {
     EXPECT_EQ(ErrorReason(RocksDbStorage::Open(plan_.data_directory, {}).status()), "DATA_DIR_IN_USE");
   };
   EXPECT_TRUE(RestoreDirectory(plan_).ok());
+}
+
+TEST_F(RestoreDirectoryTest, StopsBeforeItTakesTheSpaceOfTheNode) {
+  plan_.free_bytes_min = uint64_t{1} << 60;
+  ExpectRefused("DISK_FULL");
+  EXPECT_FALSE(fs::exists(root_ / "parent"));
+}
+
+TEST_F(RestoreDirectoryTest, EstimateFollowsTheCompressionOfTheData) {
+  const SnapshotFacts repetitive = VerifySnapshotFile(plan_.file).value();
+  EXPECT_LT(EstimateRestoredBytes(plan_.file, repetitive), repetitive.bytes / 2);
+  for (uint32_t i = 0; i < 100; ++i) store_.Write(absl::StrCat("random", i), RandomBytes(50'000, i));
+  WriteFile(store_.File());
+  EXPECT_GT(EstimateRestoredBytes(plan_.file, VerifySnapshotFile(plan_.file).value()), 100 * 50'000u);
+}
+
+TEST_F(RestoreDirectoryTest, NewestBackupGoesByTheTimeInTheFileAndHasKeys) {
+  const auto save = [&](const std::string& name, const SampleStore& store, uint64_t created_unix_ms) {
+    SnapshotHeader header = store.Header();
+    header.created_unix_ms = created_unix_ms;
+    SnapshotWriter writer(header, store.storage().Snapshot());
+    std::ofstream(root_ / name, std::ios::binary) << writer.Next(4096).value();
+  };
+  EXPECT_FALSE(FindNewestBackup(root_));
+  save("2099-01-01T000000Z-A.snapshot", store_, 1000);
+  save("2001-01-01T000000Z-A.snapshot", store_, 2000);
+  save("2002-01-01T000000Z-A.empty.snapshot", store_, 3000);
+  save("flushed.snapshot", SampleStore(), 4000);
+  std::ofstream(root_ / "2100-01-01T000000Z-A.snapshot") << "no snapshot";
+  EXPECT_EQ(FindNewestBackup(root_).value().path, root_ / "2001-01-01T000000Z-A.snapshot");
+  EXPECT_EQ(FindNewestBackup(root_).value().created, absl::FromUnixMillis(2000));
 }
 
 TEST_F(RestoreDirectoryTest, DamagedFileCreatesNoDirectory) {
