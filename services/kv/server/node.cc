@@ -28,6 +28,7 @@
 #include "services/kv/server/peer_file.h"
 #include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/backup_room.h"
+#include "services/kv/snapshot/restore.h"
 #include "services/security/secret.h"
 #include "services/server/monitoring/process_metrics.h"
 #include "services/storage/data_directory.h"
@@ -587,6 +588,11 @@ absl::Status Node::Serve() {
   // The driver starts before the server, because the first call may need it.
   if (absl::Status status = driver_->Start(); !status.ok()) return status;
   if (absl::Status status = server_->Start(); !status.ok()) return status;
+  if (settings_.is_witness) {
+    server_->health().SetLookup([this](absl::string_view service) {
+      return node_context_->active_pairs()->IsActive(service, MonotonicMs());
+    });
+  }
   if (absl::Status status = ServeMetrics(); !status.ok()) return status;
   // The Redis port opens last, because its PING reports health, too.
   if (redis_server_ != nullptr) {
@@ -955,6 +961,8 @@ void Node::FillDiskAndBackup(v1::StatusResponse* response) const {
   if (!state) return;
   v1::BackupStatus* const backup = response->mutable_backup();
   if (state->saved) backup->mutable_saved_at()->set_seconds(absl::ToUnixSeconds(*state->saved));
+  if (const std::optional<DatedBackup> newest = FindNewestBackup(settings_.backup_directory))
+    backup->mutable_restorable_at()->set_seconds(absl::ToUnixSeconds(newest->created));
   backup->set_overdue(state->is_overdue);
   backup->set_failed(state->has_failed);
   backup->set_missing_bytes(
@@ -993,6 +1001,8 @@ std::function<void(const ReplicatorView&, v1::StatusResponse*)> Node::PrepareSta
     }
     for (const security::Secret& secret : secrets) response->add_secret_tags(secret.Tag());
     for (const std::string& id : witnessed) response->add_witnessed_cluster_ids(id);
+    for (const std::string& id : node_context_->active_pairs()->ClusterIds(MonotonicMs()))
+      response->add_active_cluster_ids(id);
     if (response->pair().has_witness()) {
       v1::WitnessStatus* const witness = response->mutable_pair()->mutable_witness();
       witness_secrets_.Fill(secrets, response->cluster_id(), witness);

@@ -154,6 +154,11 @@ void HealthService::Set(absl::string_view service, ServingState state) {
   has_changed_ = true;
 }
 
+void HealthService::SetLookup(Lookup lookup) {
+  absl::MutexLock lock(&mu_);
+  lookup_ = std::move(lookup);
+}
+
 // Each connection may have a watcher, and each message costs a system call. So a round can be long. It pauses
 // after each batch, because the caller of Set and the threads that carry the heartbeats need the mutex, too.
 void HealthService::NotifyWatchers() {
@@ -195,7 +200,11 @@ grpc::ServerUnaryReactor* HealthService::Check(grpc::CallbackServerContext* cont
   absl::Status status = name.status();
   if (status.ok()) {
     absl::MutexLock lock(&mu_);
-    const State state = StateOf(*name);
+    State state = StateOf(*name);
+    if (state == HealthCheckResponse::SERVICE_UNKNOWN && lookup_ != nullptr && !shut_down_) {
+      if (const std::optional<bool> serves = lookup_(*name))
+        state = *serves ? HealthCheckResponse::SERVING : HealthCheckResponse::NOT_SERVING;
+    }
     *out = ResponseWith(state);
     if (state == HealthCheckResponse::SERVICE_UNKNOWN) {
       status = MakeError(absl::StatusCode::kNotFound, reasons::kServiceUnknown,

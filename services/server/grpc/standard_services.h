@@ -10,6 +10,7 @@
 #include <cstddef>
 #include <functional>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <thread>
@@ -38,6 +39,11 @@ class HealthService final
   // service is unknown until its first Set. No effect after Shutdown.
   void Set(absl::string_view service, ServingState state);
 
+  // Lets Check ask this function about the services that have had no Set. The function returns whether the
+  // service is serving, or nothing if it is unknown. It runs on any thread, and must not block.
+  using Lookup = std::function<std::optional<bool>(absl::string_view service)>;
+  void SetLookup(Lookup lookup);
+
   // Sets all services to NOT_SERVING for good. Every Watch call, present or future, receives that state and
   // ends (UNAVAILABLE), so that none delays the shutdown.
   void Shutdown();
@@ -64,6 +70,7 @@ class HealthService final
   StreamSlots slots_;
   mutable absl::Mutex mu_;
   std::map<std::string, ServingState, std::less<>> services_ ABSL_GUARDED_BY(mu_);
+  Lookup lookup_ ABSL_GUARDED_BY(mu_);  // May be null.
   std::set<Watcher*> watchers_ ABSL_GUARDED_BY(mu_);
   bool has_changed_ ABSL_GUARDED_BY(mu_) = false;  // Since NotifyWatchers began its last round.
   bool shut_down_ ABSL_GUARDED_BY(mu_) = false;

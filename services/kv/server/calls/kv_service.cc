@@ -214,6 +214,8 @@ ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes*
 }
 
 void KvServiceImpl::RunGet(std::unique_ptr<GetCall> call) {
+  if (node_context_->is_witness())
+    node_context_->active_pairs()->NoteRead(call->request().key(), MonotonicMs());
   const auto read = [this](const v1::GetRequest& request, v1::GetResponse* response) {
     const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     ReadSession session(node_context_->driver()->published());

@@ -18,6 +18,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/outbox.h"
 #include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/server/calls/active_pairs.h"
 #include "services/kv/server/calls/proxy.h"
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/calls/witness_record.h"
@@ -67,6 +68,8 @@ class NodeContext : public CallContext {
   // Whether the node runs with --as-witness. Set it before the first call.
   void set_is_witness(bool is_witness) { is_witness_ = is_witness; }
   bool is_witness() const { return is_witness_; }
+  // Empty unless the node is a witness.
+  ActivePairs* active_pairs() { return &active_pairs_; }
   // UNAVAILABLE (NODE_IS_WITNESS) if this node is a witness, and does not serve the request.
   template <typename Request>
   absl::Status CheckRole(const Request& request) const {
@@ -87,6 +90,7 @@ class NodeContext : public CallContext {
   const std::unique_ptr<Proxy> proxy_;
   Ingress* ingress_ = nullptr;
   bool is_witness_ = false;
+  ActivePairs active_pairs_;
 };
 
 // A call that waits for the driver. Shared, because tasks are copied. If a stopping driver drops the task,

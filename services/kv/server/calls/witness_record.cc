@@ -13,6 +13,13 @@
 
 namespace lamppost::kv {
 
+std::optional<std::string> ClusterIdOfRecord(absl::string_view key) {
+  constexpr size_t kClusterIdDigits = 16;
+  const bool is_record = absl::ConsumePrefix(&key, kWitnessKeyPrefix) && key.size() == kClusterIdDigits &&
+                         std::ranges::all_of(key, absl::ascii_isxdigit);
+  return is_record ? std::optional(std::string(key)) : std::nullopt;
+}
+
 bool IsWitnessRecord(const v1::Value& value) {
   constexpr size_t kRecordBytesMax = 256;  // Enough for two stores with the longest node ids.
   return value.kind_case() == v1::Value::kText && value.text().size() <= kRecordBytesMax &&

@@ -5,6 +5,9 @@
 #ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_WITNESS_RECORD_H_
 #define LAMPPOST_SERVICES_KV_SERVER_CALLS_WITNESS_RECORD_H_
 
+#include <optional>
+#include <string>
+
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
@@ -13,6 +16,9 @@ namespace lamppost::kv {
 
 // The id of the cluster follows, as in ClusterId::ToHex, or the rest of a RegistrationKey (witness_link.h).
 inline constexpr absl::string_view kWitnessKeyPrefix = "lamppost/witness/";
+
+// Returns nothing unless the key is that of a pair's record.
+std::optional<std::string> ClusterIdOfRecord(absl::string_view key);
 
 // Whether the value is a short text that is fit for the log and for INFO.
 bool IsWitnessRecord(const v1::Value& value);

@@ -4,9 +4,7 @@
 #include <set>
 
 #include "absl/algorithm/container.h"
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
-#include "absl/strings/strip.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/server/calls/witness_record.h"
@@ -16,11 +14,11 @@ namespace lamppost::kv {
 std::vector<std::string> WitnessedClusterIds(const StoreReader& store) {
   std::vector<std::string> ids;
   for (const auto cursor = store.Scan(Space::kData, kWitnessKeyPrefix, ""); cursor->Valid(); cursor->Next()) {
-    absl::string_view id = cursor->key();
-    if (!absl::ConsumePrefix(&id, kWitnessKeyPrefix)) break;
-    if (!absl::c_all_of(id, absl::ascii_isxdigit)) continue;  // A registration of addresses.
+    if (!absl::StartsWith(cursor->key(), kWitnessKeyPrefix)) break;
+    const std::optional<std::string> id = ClusterIdOfRecord(cursor->key());
+    if (!id) continue;  // A registration of addresses.
     const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());
-    if (record.ok() && record->kind && !absl::StrContains(record->value, kRestoredPair)) ids.emplace_back(id);
+    if (record.ok() && record->kind && !absl::StrContains(record->value, kRestoredPair)) ids.push_back(*id);
   }
   return ids;
 }
@@ -33,6 +31,7 @@ void WitnessSecrets::Observe(const security::Secrets& own, const v1::StatusRespo
   tags_.assign(of_witness.secret_tags().begin(), of_witness.secret_tags().end());
   tags_.resize(std::min(tags_.size(), security::kWitnessSecretsMax));
   cluster_ids_.assign(of_witness.witnessed_cluster_ids().begin(), of_witness.witnessed_cluster_ids().end());
+  active_cluster_ids_.assign(of_witness.active_cluster_ids().begin(), of_witness.active_cluster_ids().end());
 }
 
 void WitnessSecrets::Fill(const security::Secrets& own, const std::string& cluster_id,
@@ -43,9 +42,14 @@ void WitnessSecrets::Fill(const security::Secrets& own, const std::string& clust
   const std::string new_tag = own.front().ForWitness().Tag();
   std::set<std::string> own_tags;
   for (const security::Secret& secret : ever_own_) own_tags.insert(secret.ForWitness().Tag());
-  const bool is_shared = absl::c_any_of(cluster_ids_, [&](const auto& id) { return id != cluster_id; });
+  const auto is_other_pair = [&](const std::string& id) { return id != cluster_id; };
+  const auto is_foreign = [&](const std::string& tag) { return !own_tags.contains(tag); };
+  const auto other_active_pairs = absl::c_count_if(active_cluster_ids_, is_other_pair);
+  const bool is_foreign_needed = other_active_pairs > 0 || absl::c_any_of(cluster_ids_, is_other_pair);
+  const bool is_own_needed = other_active_pairs > absl::c_count_if(tags_, is_foreign);
   for (const std::string& tag : tags_) {
-    if (tag != new_tag && (!is_shared || own_tags.contains(tag))) status->add_old_secret_tags(tag);
+    const bool is_needed = tag == new_tag || (is_foreign(tag) ? is_foreign_needed : is_own_needed);
+    if (!is_needed) status->add_old_secret_tags(tag);
   }
   status->set_lacks_new_secret(!absl::c_linear_search(tags_, new_tag));
 }

@@ -1,7 +1,13 @@
 // Finds the secrets that a witness still trusts, although its pair has replaced them.
 //
-// The witness lists the tags of its secrets and the ids of its pairs in its status. If it has the record of
-// another pair, an unknown secret may be that pair's. Then only a secret that this process has had counts.
+// The witness lists the tags of its secrets and the ids of its pairs in its status, but does not know which
+// pair uses which secret. A secret is reported as old only if no other pair can be expected to need it:
+//
+// | a secret that this process | is not reported if                                                     |
+// | has never had              | another pair is active (active_pairs.h), or has a valid record         |
+// | has had                    | there are more other active pairs than secrets of the first kind       |
+//
+// The second case is that of a pair that was restored with the secret of a pair that is still running.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_SECRETS_H_
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_SECRETS_H_
 
@@ -31,9 +37,10 @@ class WitnessSecrets {
  private:
   mutable absl::Mutex mutex_;
   security::Secrets ever_own_ ABSL_GUARDED_BY(mutex_);
-  // These two are from the witness.
+  // These three are from the witness.
   std::vector<std::string> tags_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::string> cluster_ids_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::string> active_cluster_ids_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace lamppost::kv

@@ -9,10 +9,12 @@ namespace {
 class WitnessSecretsTest : public ::testing::Test {
  protected:
   v1::WitnessStatus Judge(const security::Secrets& at_node, const security::Secrets& at_witness,
-                          const std::vector<std::string>& cluster_ids) {
+                          const std::vector<std::string>& cluster_ids,
+                          const std::vector<std::string>& active_ids = {"ours"}) {
     v1::StatusResponse of_witness;
     for (const security::Secret& secret : at_witness) of_witness.add_secret_tags(TagAtWitness(secret));
     for (const std::string& id : cluster_ids) of_witness.add_witnessed_cluster_ids(id);
+    for (const std::string& id : active_ids) of_witness.add_active_cluster_ids(id);
     secrets_.Observe(at_node, of_witness);
     v1::WitnessStatus status;
     status.set_answers(true);
@@ -42,6 +44,18 @@ TEST_F(WitnessSecretsTest, SharedWitnessKeepsTheSecretsOfOtherPairs) {
     EXPECT_THAT(Judge(at_node, {new_, foreign_, old_}, {"ours", "theirs"}).old_secret_tags(),
                 ::testing::ElementsAre(TagAtWitness(old_)));
   }
+}
+
+TEST_F(WitnessSecretsTest, RunningPairKeepsItsSecretEvenIfARestoreHasReplacedIt) {
+  const std::vector<std::string> both = {"ours", "theirs"};
+  EXPECT_THAT(Judge({new_}, {foreign_, new_}, {"ours"}, both).old_secret_tags(), ::testing::IsEmpty());
+}
+
+TEST_F(WitnessSecretsTest, RunningPairKeepsASecretThatItHasSharedWithThisPair) {
+  const std::vector<std::string> both = {"ours", "theirs"};
+  EXPECT_THAT(Judge({new_, old_}, {old_, new_}, both, both).old_secret_tags(), ::testing::IsEmpty());
+  EXPECT_THAT(Judge({new_, old_}, {old_, new_, foreign_}, both, both).old_secret_tags(),
+              ::testing::ElementsAre(TagAtWitness(old_)));
 }
 
 }  // namespace
