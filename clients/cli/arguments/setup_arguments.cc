@@ -60,6 +60,10 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
                   "Skip the confirmation for a replacement, a restore, or the restart of a node that is "
                   "running without a replica");
   setup
+      ->add_flag("--force", request->is_forced,
+                 "Restore even if the backup's pair is still using the witness, which can stop that pair")
+      ->needs(restore);
+  setup
       ->add_flag("--keep-password", request->keeps_password,
                  "Take the application's password from REDISCLI_AUTH, or else prompt for it [generate one]")
       ->excludes(join, restore);
@@ -81,12 +85,25 @@ void AddSetupVerb(CLI::App* app, SetupRequest* request) {
 void AddRestoreVerb(CLI::App* app, RestoreRequest* request) {
   CLI::App* restore = app->add_subcommand("restore", "Restore this host's pair from a backup");
   CLI::Option* file = restore->add_option("FILE", request->backup,
-                                          "The backup [this host's newest daily backup that contains keys]");
-  restore->add_flag("--join", request->joins, "Copy the backup that the other node has restored")
-      ->excludes(file);
+                                          "The backup [this host's newest backup that contains keys]");
+  CLI::Option* join =
+      restore->add_flag("--join", request->joins, "Copy the backup that the other node has restored")
+          ->excludes(file);
+  CLI::Option* undo =
+      restore
+          ->add_option("--undo", request->former_store,
+                       "Put back the data that an earlier restore has kept in DIR")
+          ->type_name("DIR")
+          ->check([](const std::string& path) { return std::string(path.empty() ? "name a directory" : ""); })
+          ->excludes(file, join);
+  restore
+      ->add_flag("--force", request->is_forced,
+                 "Restore even if the backup's pair is still using the witness, which can stop that pair")
+      ->excludes(join, undo);
   restore->add_flag("--yes", request->is_confirmed, "Skip the confirmation");
   restore->footer(
-      "Run this command as root on one node, and then with --join on the other node. It asks for "
+      "Run this command as root on one node, and then with --join on the other node. It checks both hosts, "
+      "asks for "
       "confirmation, and keeps the old data and the current users. On new hosts, use 'lamppost setup "
       "--restore'. If you did not use setup, use 'lamppost snapshot restore'. See "
       "docs/pair/troubleshooting.md#restore-a-backup.");

@@ -1,6 +1,7 @@
 #include "clients/cli/host/real_host.h"
 
 #include <fcntl.h>
+#include <grpcpp/security/tls_credentials_options.h>
 #include <ifaddrs.h>
 #include <netdb.h>
 #include <pwd.h>
@@ -28,12 +29,13 @@
 #include "clients/cli/setup/settings.h"
 #include "clients/cpp/admin_client.h"
 #include "clients/cpp/resolver.h"
+#include "grpc/health/v1/health.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/reasons.h"
-#include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/restore.h"
 #include "services/security/tls.h"
+#include "services/storage/data_directory.h"
 
 namespace lamppost::cli {
 namespace {
@@ -82,12 +84,65 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
                                  status.state() != kv::v1::NODE_STATE_FILLING,
                        .serves_alone = ServesAlone(status),
                        .has_deleted_files = status.files_deleted(),
-                       .is_forced = status.pair().witness().forced()};
+                       .is_forced = status.pair().witness().forced(),
+                       .store_bytes = status.store_bytes()};
+  if (const kv::v1::DiskStatus& disk = status.disk(); disk.capacity_bytes() > 0)
+    facts.disk = {disk.free_bytes(), disk.needed_bytes(), disk.reserve_bytes()};
+  if (status.backup().has_restorable_at())
+    facts.newest_backup = absl::FromUnixSeconds(status.backup().restorable_at().seconds());
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     if (peer.health() != kv::v1::HEALTH_UNREACHABLE) facts.reached_peers.insert(peer.node_id());
     facts.peers.insert(peer.node_id());
   }
   return facts;
+}
+
+// Returns credentials that accept any server, and send no secret.
+absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> UnverifiedCredentials() {
+  // gRPC wants a root certificate even if it verifies nothing, and the system may have none.
+  const absl::StatusOr<security::Secret> unused = security::Secret::Make();
+  const absl::StatusOr<std::string> root = unused.ok() ? security::AuthoritiesOf({*unused}) : unused.status();
+  if (!root.ok()) return root.status();
+  grpc::experimental::TlsChannelCredentialsOptions options;
+  options.set_certificate_provider(std::make_shared<grpc::experimental::StaticDataCertificateProvider>(
+      *root, std::vector<grpc::experimental::IdentityKeyCertPair>()));
+  options.watch_root_certs();
+  options.set_verify_server_certs(false);
+  options.set_check_call_host(false);
+  options.set_certificate_verifier(std::make_shared<grpc::experimental::NoOpCertificateVerifier>());
+  return grpc::experimental::TlsCredentials(options);
+}
+
+// Asks the witness's health check; see services/kv/server/calls/active_pairs.h. A new host cannot verify the
+// witness's certificate yet. A forged answer could only refuse the restore, or skip this precaution.
+//
+// The witness reports a pair as active for five seconds after its last call. So the answer must last longer
+// than that, or a node that has just been stopped would count.
+absl::StatusOr<bool> IsActiveAtWitness(const std::string& cluster_id, const Address& witness) {
+  using grpc::health::v1::HealthCheckResponse;
+  constexpr int kQuestions = 13;
+  constexpr absl::Duration kPause = absl::Milliseconds(500);
+  const auto credentials = UnverifiedCredentials();
+  if (!credentials.ok()) return credentials.status();
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+  const auto stub =
+      grpc::health::v1::Health::NewStub(grpc::CreateCustomChannel(witness.Target(), *credentials, arguments));
+  grpc::health::v1::HealthCheckRequest request;
+  request.set_service("lamppost/witness/" + cluster_id);
+  for (int i = 0; i < kQuestions; ++i) {
+    if (i > 0) absl::SleepFor(kPause);
+    grpc::ClientContext context;
+    context.set_deadline(absl::ToChronoTime(absl::Now() + absl::Milliseconds(kAnswerTimeoutMs)));
+    HealthCheckResponse response;
+    const grpc::Status status = stub->Check(&context, request, &response);
+    if (!status.ok() && i > 0) return true;
+    if (status.error_code() == grpc::StatusCode::NOT_FOUND)
+      return absl::UnimplementedError("its release is too old");
+    if (!status.ok()) return absl::UnavailableError("it does not respond");
+    if (response.status() != HealthCheckResponse::SERVING) return false;
+  }
+  return true;
 }
 
 client::IpAddresses OwnAddresses() {
@@ -147,13 +202,33 @@ class RealSetupHost : public SetupHost {
     if (!facts.ok()) return facts.status();
     const kv::SnapshotHeader& header = facts->header;
     return BackupFacts{absl::FromUnixMillis(static_cast<int64_t>(header.created_unix_ms)),
-                       facts->visible_keys, header.state.shape == kv::Shape::kPair, header.users,
-                       header.state.cluster_id.ToHex()};
+                       facts->visible_keys,
+                       header.state.shape == kv::Shape::kPair,
+                       header.users,
+                       header.state.cluster_id.ToHex(),
+                       kv::EstimateRestoredBytes(path, *facts)};
   }
 
-  std::string NewestBackup(const std::string& node_id) override {
-    const std::vector<std::string> paths = kv::BackupsWithKeys(kBackupFolder, node_id);
-    return paths.empty() ? "" : paths.front();
+  std::string NewestBackup() override {
+    return kv::FindNewestBackup(kBackupFolder).value_or(kv::DatedBackup()).path;
+  }
+
+  absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) override {
+    namespace fs = std::filesystem;
+    std::error_code error, ignored;
+    fs::path existing = fs::absolute(directory, error);
+    while (existing.has_relative_path() && !fs::exists(fs::symlink_status(existing, ignored)))
+      existing = existing.parent_path();
+    absl::StatusOr<uint64_t> bytes = kv::FreeBytes(existing);
+    if (!bytes.ok()) return bytes;
+    for (fs::directory_iterator it(kv::StagingDirectory(directory), error), end; it != end;
+         it.increment(error))
+      *bytes += it->is_regular_file(ignored) ? it->file_size(ignored) : 0;
+    return bytes;
+  }
+
+  std::vector<std::string> FormerStores(const std::string& directory) override {
+    return kv::FormerStores(directory);
   }
 
   bool HasAddress(const std::string& host) override {
@@ -181,6 +256,10 @@ class RealSetupHost : public SetupHost {
 
   absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) override {
     return FactsOfServer(address, secret, Patience::kNone);
+  }
+
+  absl::StatusOr<bool> IsUsingWitness(const std::string& cluster_id, const Address& witness) override {
+    return IsActiveAtWitness(cluster_id, witness);
   }
 
   absl::StatusOr<std::string> AskUserForSecret() override {
@@ -263,36 +342,40 @@ absl::Status ReplaceMember(const Server& self, const Server& replaced, const sec
 }
 
 absl::Status RestoreInto(const std::string& directory, const Server& self, const DataExchange& data) {
-  std::error_code ignored;
-  std::filesystem::remove_all(directory, ignored);  // Of an interrupted run.
-  const kv::RestorePlan plan = {data.backup, directory, self.id, data.cluster,
-                                std::max<uint64_t>(RandomNumber(), 1)};
-  if (absl::Status status = kv::RestoreDirectory(plan).status(); !status.ok()) return status;
-  const SetupFile predecessors = {absl::StrCat(directory, "/", kv::kPredecessorsFile),
-                                  absl::StrJoin(data.predecessors, "\n") + "\n", SetupFile::Reader::kService};
-  if (absl::Status status = InstallFile(predecessors, *getpwnam(kServiceUser)); !status.ok()) return status;
-  return RunToItsEnd({"chown", "-R", absl::StrCat(kServiceUser, ":"), directory});
+  const kv::RestorePlan plan = {.file = data.backup,
+                                .data_directory = directory,
+                                .node_id = self.id,
+                                .cluster = data.cluster,
+                                .new_cluster_id = std::max<uint64_t>(RandomNumber(), 1),
+                                .free_bytes_min = data.free_bytes_min};
+  absl::Status status = kv::RestoreDirectory(plan).status();
+  if (status.ok() && !data.predecessors.empty()) {
+    status = InstallFile({absl::StrCat(directory, "/", kv::kPredecessorsFile),
+                          absl::StrJoin(data.predecessors, "\n") + "\n", SetupFile::Reader::kService},
+                         *getpwnam(kServiceUser));
+  }
+  if (status.ok()) status = RunToItsEnd({"chown", "-R", absl::StrCat(kServiceUser, ":"), directory});
+  return status.ok() ? RunToItsEnd({"sync", "-f", directory}) : status;
 }
 
-// The node serves until the restored store is complete. If its host restarts between the two renamings, the
-// node starts without data, and copies that of its peer.
+// The node serves until the restored store is complete. If its host restarts in the middle of the
+// replacement, the node may start without data, and then copies that of its peer.
 absl::StatusOr<std::string> ExchangeData(const Server& self, const DataExchange& data) {
   CreateFolder(kDataFolder);
-  const std::string restored = data.directory + ".restoring";
-  absl::Status status = data.backup.empty() ? absl::OkStatus() : RestoreInto(restored, self, data);
+  const std::string staging = kv::StagingDirectory(data.directory);
+  std::error_code ignored;
+  std::filesystem::remove_all(staging, ignored);  // Of an interrupted run.
+  absl::Status status = data.backup.empty() ? absl::OkStatus() : RestoreInto(staging, self, data);
   if (status.ok()) status = RunToItsEnd({"systemctl", "stop", self.Unit()});
-  if (!status.ok()) return status;
-  std::string former;
-  std::error_code error;
-  if (std::filesystem::exists(data.directory, error)) {
-    former = absl::StrCat(data.directory,
-                          absl::FormatTime(".before-%Y-%m-%dT%H%M%E3SZ", absl::Now(), absl::UTCTimeZone()));
-    status = RenameDurably(data.directory, former);
+  if (!status.ok()) {
+    std::filesystem::remove_all(staging, ignored);
+    return status;
   }
-  if (status.ok() && !data.backup.empty()) status = RenameDurably(restored, data.directory);
-  if (status.ok()) return former;
-  return WithMessage(status, absl::StrCat(status.message(), "; ", self.id,
-                                          " is stopped. Fix that, and run this command again"));
+  const absl::StatusOr<std::string> former =
+      kv::ReplaceStore(data.directory, data.backup.empty() ? data.former_store : staging);
+  if (former.ok()) return former;
+  return WithMessage(former.status(), absl::StrCat(former.status().message(), "; ", self.id,
+                                                   " is stopped. Fix that, and run this command again"));
 }
 
 }  // namespace

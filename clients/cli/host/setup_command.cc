@@ -174,19 +174,35 @@ bool NeedsJoinAtPeer(const RestorePlan& plan) {
   return plan.peer && plan.changes.data && !plan.changes.data->backup.empty();
 }
 
-std::string RestoreText(const RestorePlan& plan, const std::string& former_data) {
+// After an interrupted restore was repeated, the data from before both runs is in one of the other
+// directories.
+std::string OtherFormerStoresText(const RestorePlan& plan, const std::string& former_data, SetupHost* host) {
+  std::vector<std::string> others = host->FormerStores(plan.changes.data->directory);
+  std::erase(others, former_data);
+  if (others.empty()) return "";
+  return absl::StrCat("Data from before earlier restores is in:\n  ", absl::StrJoin(others, "\n  "), "\n");
+}
+
+std::string RestoreText(const RestorePlan& plan, const std::string& former_data, SetupHost* host) {
+  constexpr char kCheck[] = "\nCheck the pair:\n  lamppost health --wait 1h\n";
   const std::string& id = plan.changes.self.id;
   if (!plan.changes.data) {
     return absl::StrCat(id, " already belongs to the same pair as ", plan.peer->id,
                         ", so nothing was changed. To begin a restore, leave out --join.\n");
   }
-  if (!NeedsJoinAtPeer(plan)) {
-    return absl::StrCat(id, plan.peer ? " is copying the backup.\n" : " has the backup.\n",
-                        FormerDataText(former_data), "\nCheck the pair:\n  lamppost health --wait 1h\n");
+  const std::string kept = FormerDataText(former_data) + OtherFormerStoresText(plan, former_data, host);
+  if (const std::string& store = plan.changes.data->former_store; !store.empty()) {
+    return absl::StrCat(id, " has the data from ", store, " again.\n", kept,
+                        plan.peer ? absl::StrCat("If ", plan.peer->id, " still has the restored data, run ",
+                                                 "'lamppost restore --undo DIR' there, too.\n")
+                                  : "",
+                        kCheck);
   }
+  if (!NeedsJoinAtPeer(plan))
+    return absl::StrCat(id, plan.peer ? " is copying the backup.\n" : " has the backup.\n", kept, kCheck);
   return absl::StrCat(
       id, " has the backup, and will serve it once ", plan.peer->id, " has stopped using its old data.\n",
-      FormerDataText(former_data), "\nOn ", plan.peer->address.host, " (node ", plan.peer->id,
+      kept, "\nOn ", plan.peer->address.host, " (node ", plan.peer->id,
       "), run:\n  lamppost restore --join\nIf that host is lost, run here:\n  lamppost setup --replace ",
       plan.peer->id, "=ADDRESS\n");
 }
@@ -236,7 +252,7 @@ int RunRestore(Context* context) {
   const Json json = {
       {"id", plan->changes.self.id}, {"former_data", *former_data}, {"needs_join", NeedsJoinAtPeer(*plan)}};
   const bool is_json = context->arguments().format == OutputFormat::kJson;
-  context->Print(is_json ? Line(json) + "\n" : RestoreText(*plan, *former_data));
+  context->Print(is_json ? Line(json) + "\n" : RestoreText(*plan, *former_data, host->get()));
   return started.ok() ? kExitDone : context->Report(started);
 }
 

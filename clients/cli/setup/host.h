@@ -18,6 +18,13 @@
 
 namespace lamppost::cli {
 
+// The volume of a running node, as in DiskStatus.
+struct DiskFacts {
+  uint64_t free_bytes = 0;
+  uint64_t needed_bytes = 0;
+  uint64_t reserve_bytes = 0;
+};
+
 // What a running server says about itself.
 struct ServerFacts {
   std::string id;
@@ -34,6 +41,9 @@ struct ServerFacts {
   bool serves_alone = false;       // No other node could take its clients over.
   bool has_deleted_files = false;  // Its store exists only while its process runs.
   bool is_forced = false;          // It serves alone by force, instead of asking its witness.
+  uint64_t store_bytes = 0;
+  std::optional<DiskFacts> disk = {};            // Unset: the node cannot measure its volume.
+  std::optional<absl::Time> newest_backup = {};  // Of the backup that `lamppost restore` would choose there.
 
   bool MayLackWrites() const { return is_pair && !is_primary && !is_new; }
   // Only a restored store has a cluster id before it has met its peer. After a force, it is no longer new.
@@ -49,6 +59,7 @@ struct BackupFacts {
   bool is_pair = false;
   std::string users;  // An access file.
   std::string cluster_id = {};
+  uint64_t store_bytes = 0;  // An estimate for the restored store.
 };
 
 // The questions to this host, its network and its user.
@@ -62,8 +73,13 @@ class SetupHost {
   virtual std::vector<std::string> List(const std::string& folder) = 0;
   // Checks the whole file.
   virtual absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) = 0;
-  // Returns the path of the newest daily backup with keys, or an empty string.
-  virtual std::string NewestBackup(const std::string& node_id) = 0;
+  // Returns the path of the newest backup with keys in kBackupFolder, or an empty string.
+  virtual std::string NewestBackup() = 0;
+  // Returns the free space on the volume of a data directory, which need not exist yet. The unfinished store
+  // of an interrupted restore counts as free, because the next restore deletes it.
+  virtual absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) = 0;
+  // Returns the paths of the stores that earlier restores have taken out of this data directory.
+  virtual std::vector<std::string> FormerStores(const std::string& directory) = 0;
   // Whether the name or IP address belongs to an interface of this host.
   virtual bool HasAddress(const std::string& host) = 0;
   // Whether a server could listen on the port now.
@@ -73,6 +89,9 @@ class SetupHost {
   // Returns an error if no server with this secret answers at the address. With a witness's secret, a node of
   // its cluster passes the TLS handshake, and then answers UNAUTHENTICATED.
   virtual absl::StatusOr<ServerFacts> AskServer(const Address& address, const security::Secret& secret) = 0;
+  // Returns whether a node of the pair with this cluster id keeps calling the witness. Needs no secret, and
+  // may take a few seconds. Returns an error if the witness does not answer, or is too old for the question.
+  virtual absl::StatusOr<bool> IsUsingWitness(const std::string& cluster_id, const Address& witness) = 0;
   virtual absl::StatusOr<std::string> AskUserForSecret() = 0;
   virtual absl::StatusOr<std::string> AskUserForPassword() = 0;
   // Shows the lines, and returns an error unless the user agrees, or has done so with --yes.
@@ -91,9 +110,12 @@ struct SetupFile {
 struct DataExchange {
   std::string directory;
   std::string cluster;  // Its name.
-  std::string backup;   // A path. Empty: the node starts without data.
+  // At most one of these two paths is set. With neither, the node starts without data.
+  std::string backup;
+  std::string former_store = {};
   // With a backup: the cluster ids of the old data, whose nodes the witness must no longer let serve.
   std::set<std::string> predecessors = {};
+  uint64_t free_bytes_min = 0;  // With a backup: the space that restoring it must leave free.
 };
 
 // Restarts the server, so that it takes its changed settings.

@@ -8,6 +8,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "services/common/byte_size.h"
 
 namespace lamppost::cli {
 namespace {
@@ -148,6 +149,11 @@ CopiedSettings CopySettings(absl::string_view text, const Layout& layout, const 
     }
   }
   return copied;
+}
+
+uint64_t DiskReserveOf(Settings settings) {
+  constexpr uint64_t kDefaultBytes = uint64_t{64} << 20;
+  return ParseByteSize(settings["LAMPPOST_KV_DISK_RESERVE_BYTES"]).value_or(kDefaultBytes);
 }
 
 DataExchange ExchangeFor(const std::string& id, Settings settings, const std::string& backup) {

@@ -2,6 +2,7 @@
 #ifndef LAMPPOST_CLIENTS_CLI_SETUP_INSTALLATION_H_
 #define LAMPPOST_CLIENTS_CLI_SETUP_INSTALLATION_H_
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
@@ -43,6 +44,8 @@ struct CopiedSettings {
 CopiedSettings CopySettings(absl::string_view text, const Layout& layout, const Server& from,
                             const Server& to);
 
+// Returns the --disk-reserve-bytes of a node with these settings.
+uint64_t DiskReserveOf(Settings settings);
 // Returns the step that gives the node with these settings the backup.
 DataExchange ExchangeFor(const std::string& id, Settings settings, const std::string& backup);
 

@@ -10,6 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "clients/cli/setup/installation.h"
+#include "clients/cli/setup/restore_checks.h"
 #include "clients/cli/setup/restore_plan.h"
 #include "services/common/networks.h"
 #include "services/common/text.h"
@@ -60,7 +61,7 @@ class Planner {
          {&Planner::ReadLayout, &Planner::ReadReplacement, &Planner::FindSelf, &Planner::CheckInstallation,
           &Planner::CheckOptions, &Planner::CheckPorts, &Planner::CheckHostsOfNewCluster, &Planner::GetSecret,
           &Planner::ReadBackup, &Planner::GetUsers, &Planner::ComposeSettings, &Planner::CheckCluster,
-          &Planner::CheckSecretOfWitness, &Planner::CheckReplacement, &Planner::ConfirmRestore,
+          &Planner::CheckSecretOfWitness, &Planner::CheckReplacement, &Planner::PlanRestore,
           &Planner::ConfirmRestart}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
@@ -73,10 +74,7 @@ class Planner {
     plan.is_secret_added = is_secret_added_;
     if (changes_members_) plan.changes.replaced = replaced_;
     plan.changes.restart = restart_;
-    if (backup_) {
-      plan.changes.data = ExchangeFor(self_.id, ParseSettings(settings_), request_.backup);
-      plan.changes.data->predecessors = {backup_->cluster_id};
-    }
+    plan.changes.data = exchange_;
     if (absl::Status status = AddFiles(&plan.changes.files); !status.ok()) return status;
     AddCommands(&plan.changes.commands);
     return plan;
@@ -203,7 +201,9 @@ class Planner {
     for (const std::string& name : host_->List(kDataFolder)) {
       absl::string_view id = name;
       const std::string path = absl::StrCat(kDataFolder, "/", name);
-      if (!absl::ConsumePrefix(&id, "kv-") || host_->List(path).empty()) continue;
+      std::vector<std::string> files = host_->List(path);
+      std::erase(files, "lost+found");  // Of a new volume that is mounted here.
+      if (!absl::ConsumePrefix(&id, "kv-") || files.empty()) continue;
       if (request_.joins && id == self_.id && !self_.is_witness()) {
         has_own_data_ = true;
         continue;
@@ -426,6 +426,11 @@ class Planner {
           facts->serves_redis == (layout_.redis_port != 0) &&
           (changes_witness_ || facts->has_witness == layout_.witness.has_value())) {
         const bool starts_empty = !installed_ && !has_own_data_;
+        if (starts_empty && facts->WaitsWithBackup()) {
+          SpaceCheck space(facts->store_bytes);
+          space.AddOwn(self_.id, ParseSettings(settings_), /*running_needed_bytes=*/0, host_);
+          return space.Result();
+        }
         return starts_empty && facts->MayLackWrites() ? RefuseLoss(node.id, self_.id) : absl::OkStatus();
       }
       return Refusal("the node at ", node.address.HostPort(),
@@ -485,9 +490,23 @@ class Planner {
                                        " had, for example after a network partition, are lost.\n")));
   }
 
-  absl::Status ConfirmRestore() {
+  // Without a witness, the restored node has no predecessor, so that a witness which is added later never
+  // displaces the pair of the backup.
+  absl::Status PlanRestore() {
     if (!backup_) return absl::OkStatus();
-    return host_->Confirm(DescribeRestore(request_.backup, *backup_) + "The old hosts must stay off.\n");
+    const Settings settings = ParseSettings(settings_);
+    exchange_ = ExchangeFor(self_.id, settings, request_.backup);
+    SpaceCheck space(backup_->store_bytes);
+    exchange_->free_bytes_min = space.AddOwn(self_.id, settings, /*running_needed_bytes=*/0, host_);
+    if (absl::Status status = space.Result(); !status.ok()) return status;
+    absl::StatusOr<std::string> about_witness = "";
+    if (layout_.witness) {
+      exchange_->predecessors = {backup_->cluster_id};
+      about_witness = CheckWitnessIsFree(*layout_.witness, *backup_, request_.is_forced, host_);
+    }
+    if (!about_witness.ok()) return about_witness.status();
+    return host_->Confirm(absl::StrCat(DescribeRestore(request_.backup, *backup_), *about_witness,
+                                       "Unless this is a drill, the old hosts must stay off.\n"));
   }
 
   // The survivor of a pair takes the new address from its changed members, so that it goes on serving.
@@ -592,6 +611,7 @@ class Planner {
   security::Secrets present_secrets_;
   std::optional<security::Secret> secret_;
   std::optional<BackupFacts> backup_;
+  std::optional<DataExchange> exchange_;  // Set with a backup.
   std::string copied_settings_;  // These two are from the JoinSecret of a host that is not set up yet.
   std::string copied_backup_settings_;
   std::string settings_;  // The content of the server's file after this run.

@@ -28,6 +28,7 @@ struct SetupRequest {
   std::string backup = {};       // The path of a backup to start from. Empty: none.
   std::string secret_file = {};  // Empty: the user types the secret for `joins`.
   bool is_confirmed = false;
+  bool is_forced = false;  // Restores the backup although its pair still uses the witness.
   bool keeps_password = false;
   std::string user = "app";
 };

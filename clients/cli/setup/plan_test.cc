@@ -25,6 +25,8 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::Not;
 
+constexpr uint64_t kMiB = uint64_t{1} << 20;
+
 // A host in a network of such hosts. A host that is not in the network is off.
 struct FakeHost : SetupHost {
   std::optional<std::string> Read(const std::string& path) override {
@@ -65,9 +67,16 @@ struct FakeHost : SetupHost {
   }
   absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) override {
     if (!files.contains(path)) return absl::NotFoundError("no file");
-    return BackupFacts{absl::UnixEpoch(), files[path].size(), /*is_pair=*/true, files[path]};
+    return BackupFacts{absl::UnixEpoch(), files[path].size(), /*is_pair=*/true, files[path],
+                       "saved",           100 * kMiB};
   }
-  std::string NewestBackup(const std::string&) override { return files.contains("/daily") ? "/daily" : ""; }
+  std::string NewestBackup() override { return files.contains("/daily") ? "/daily" : ""; }
+  absl::StatusOr<uint64_t> FreeBytes(const std::string&) override { return free_bytes; }
+  std::vector<std::string> FormerStores(const std::string&) override { return former_stores; }
+  absl::StatusOr<bool> IsUsingWitness(const std::string& cluster_id, const Address& witness) override {
+    if (!network->contains(witness.host)) return absl::UnavailableError("no route");
+    return network->at(witness.host).active_pairs.contains(cluster_id);
+  }
   absl::Status Confirm(const std::string& lines) override {
     shown = lines;
     return agrees ? absl::OkStatus() : Refusal("not confirmed");
@@ -81,6 +90,9 @@ struct FakeHost : SetupHost {
   std::set<int> ports;
   std::optional<SetupPlan> running;
   ServerFacts state = {.id = "", .is_primary = true};  // Of the running server, besides its layout.
+  uint64_t free_bytes = 10'000 * kMiB;
+  std::vector<std::string> former_stores;
+  std::set<std::string> active_pairs;  // Of a witness.
   std::string typed;
   std::string shown;
   bool agrees = true;
@@ -560,6 +572,32 @@ TEST_F(SetupPlanTest, NewHostsGetTheUsersOfTheBackupAndCanKeepTheOldSecret) {
   EXPECT_THAT(RefusalAt("a"), HasSubstr("run 'lamppost restore /backup'"));
 }
 
+TEST_F(SetupPlanTest, DrillIsRefusedAtTheWitnessOfTheRunningPair) {
+  hosts_["a"].files[request_.backup = "/backup"] = "";
+  hosts_["w"].ports = {8000};
+  hosts_["w"].active_pairs = {"another"};
+  EXPECT_THAT(Plan("a", "").value().changes.data.value().predecessors, ElementsAre("saved"));
+  hosts_["w"].active_pairs = {"saved"};
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("is still using the witness w:8000"));
+  request_.is_forced = true;
+  EXPECT_EQ(RefusalAt("a"), "");
+  EXPECT_THAT(hosts_["a"].shown, HasSubstr("will lose it"));
+  request_.witness = "";
+  EXPECT_THAT(Plan("a", "").value().changes.data.value().predecessors, IsEmpty());
+}
+
+TEST_F(SetupPlanTest, BothNewHostsNeedSpaceForTheBackup) {
+  hosts_["a"].files[request_.backup = "/backup"] = "";
+  hosts_["a"].free_bytes = hosts_["b"].free_bytes = 300 * kMiB;
+  EXPECT_THAT(RefusalAt("a"), HasSubstr("kv-A on A needs 28.0 MiB more"));
+  hosts_["a"].free_bytes = 328 * kMiB;
+  const SetupPlan plan = Install("a");
+  hosts_["a"].state = {.id = "", .cluster_id = "new", .is_new = true, .store_bytes = 100 * kMiB};
+  request_.backup = "";
+  EXPECT_THAT(RefusalAt("b", plan.SecretFor(plan.layout.nodes[1])),
+              HasSubstr("kv-B on B needs 28.0 MiB more"));
+}
+
 class RestorePlanTest : public SetupPlanTest {
  protected:
   RestorePlanTest() {
@@ -620,6 +658,59 @@ TEST_F(RestorePlanTest, AsksFirstAndNeedsABackup) {
   hosts_["a"].files.erase("/daily");
   EXPECT_THAT(Outcome("a", {}), HasSubstr("has no backup with keys"));
   EXPECT_THAT(Outcome("w", {}), HasSubstr("is a witness"));
+}
+
+// A store of 100 MiB needs as much again for compactions, a reserve of 64 MiB, and a margin of 64 MiB.
+TEST_F(RestorePlanTest, SaysHowMuchSpaceIsMissingOnEachHost) {
+  hosts_["a"].free_bytes = 300 * kMiB;
+  hosts_["b"].state.disk = {.free_bytes = 200 * kMiB, .reserve_bytes = 64 * kMiB};
+  EXPECT_THAT(Outcome("a", {}), AllOf(HasSubstr("on A needs 28.0 MiB more"), HasSubstr("on B needs 128")));
+  EXPECT_EQ(hosts_["a"].shown, "");
+  hosts_["a"].free_bytes = hosts_["b"].state.disk->free_bytes = 328 * kMiB;
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+
+  hosts_["a"].state = {.id = "", .cluster_id = "new", .is_new = true, .store_bytes = 100 * kMiB};
+  hosts_["b"].free_bytes = 300 * kMiB;
+  EXPECT_THAT(Outcome("b", join_), HasSubstr("on B needs 28.0 MiB more"));
+}
+
+TEST_F(RestorePlanTest, LeavesTheRunningNodeItsSpace) {
+  hosts_["a"].state.disk = {.needed_bytes = 600 * kMiB};
+  hosts_["a"].free_bytes = 650 * kMiB;
+  EXPECT_THAT(Outcome("a", {}), HasSubstr("on A needs 50.0 MiB more"));
+  hosts_["a"].free_bytes = 700 * kMiB;
+  EXPECT_EQ(PlanRestore({}, &hosts_["a"]).value().changes.data->free_bytes_min, 600 * kMiB);
+}
+
+TEST_F(RestorePlanTest, NamesANewerBackupOfThePeerOrSaysThatItCannotCheck) {
+  hosts_["b"].state.newest_backup = absl::UnixEpoch();
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+  EXPECT_THAT(hosts_["a"].shown, Not(HasSubstr("newer")));
+  hosts_["b"].state.newest_backup = absl::UnixEpoch() + absl::Hours(12);
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+  EXPECT_THAT(hosts_["a"].shown, HasSubstr("B has a newer backup, from 1970-01-01 12:00:00 UTC"));
+  hosts_.erase("b");
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+  EXPECT_THAT(hosts_["a"].shown, HasSubstr("Not checked: whether B has a newer backup, and space"));
+}
+
+TEST_F(RestorePlanTest, StoppedPairDoesNotDisplaceTheRunningPairOfItsBackup) {
+  hosts_["w"].active_pairs = {"saved"};
+  EXPECT_THAT(PlanRestore({}, &hosts_["a"]).value().changes.data->predecessors, ElementsAre("old"));
+  for (const char* name : {"a", "b"}) hosts_[name].running.reset();
+  EXPECT_THAT(Outcome("a", {}), HasSubstr("is still using the witness"));
+  EXPECT_EQ(Outcome("a", {.backup = "", .is_forced = true}), "/daily");
+  hosts_.erase("w");
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+  EXPECT_THAT(hosts_["a"].shown, HasSubstr("Not checked: whether the pair of this backup still uses"));
+}
+
+TEST_F(RestorePlanTest, UndoTakesOnlyAFormerStore) {
+  const std::string store = "/var/lib/lamppost/kv-A.before-1";
+  hosts_["a"].former_stores = {store};
+  EXPECT_THAT(Outcome("a", {.backup = "", .former_store = "/root"}), HasSubstr("which has " + store));
+  const RestoreRequest undo = {.backup = "", .former_store = store + "/"};
+  EXPECT_EQ(PlanRestore(undo, &hosts_["a"]).value().changes.data->former_store, store);
 }
 
 }  // namespace

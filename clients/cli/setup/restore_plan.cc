@@ -1,12 +1,16 @@
 #include "clients/cli/setup/restore_plan.h"
 
+#include <filesystem>
 #include <set>
 #include <utility>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/strip.h"
 #include "absl/time/time.h"
 #include "clients/cli/setup/installation.h"
+#include "clients/cli/setup/restore_checks.h"
 
 namespace lamppost::cli {
 namespace {
@@ -14,6 +18,10 @@ namespace {
 constexpr char kCostOfRestore[] =
     "All later writes are discarded. Counters are rolled back, so the application can issue an id again,\n"
     "and finished jobs can run again.\n";
+
+std::string BackupTimeText(absl::Time time) {
+  return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", time, absl::UTCTimeZone());
+}
 
 class RestorePlanner {
  public:
@@ -31,9 +39,10 @@ class RestorePlanner {
   absl::StatusOr<RestorePlan> Run() {
     own_ = host_->AskServer(self().LocalAddress(), plan_.secret);
     if (plan_.peer) peer_ = host_->AskServer(plan_.peer->address, plan_.secret);
-    if (absl::Status status = request_.joins ? Join() : Restore(); !status.ok()) return status;
+    const absl::Status status = !request_.former_store.empty() ? Undo() : request_.joins ? Join() : Restore();
+    if (!status.ok()) return status;
     const std::string settings = WithSetting(node_.text, kAwaitSetting, "true");
-    if (settings != node_.text)
+    if (settings != node_.text && request_.former_store.empty())
       plan_.changes.files.push_back({SettingsPathOf(node_.id), settings, SetupFile::Reader::kEveryone});
     plan_.changes.commands = {{"systemctl", "enable", "--quiet", "--now", "--no-block", self().Unit()}};
     return plan_;
@@ -48,20 +57,39 @@ class RestorePlanner {
 
   // A file name without a folder may also name a daily backup.
   std::string BackupPath() {
-    if (request_.backup.empty()) return host_->NewestBackup(node_.id);
+    if (request_.backup.empty()) return host_->NewestBackup();
     const bool is_daily = absl::c_linear_search(host_->List(kBackupFolder), request_.backup) &&
                           !absl::c_linear_search(host_->List("."), request_.backup);
     return is_daily ? absl::StrCat(kBackupFolder, "/", request_.backup) : request_.backup;
   }
 
-  // The running nodes know the id of their data. The backup may be from another pair that is still in use.
-  std::set<std::string> Predecessors(const BackupFacts& backup) const {
+  // Returns the cluster ids of the old data, as far as the running nodes know them.
+  std::set<std::string> KnownPredecessors() const {
     std::set<std::string> ids;
     for (const absl::StatusOr<ServerFacts>* node : {&own_, &peer_}) {
       if (node->ok() && !(*node)->is_new) ids.insert((*node)->cluster_id);
     }
     ids.erase("");
-    return ids.empty() ? std::set{backup.cluster_id} : ids;
+    return ids;
+  }
+
+  // Returns what the user should know about the peer before the restore.
+  std::string DescribePeer(const BackupFacts& backup) const {
+    if (!plan_.peer) return "";
+    const std::string& peer = plan_.peer->id;
+    if (!peer_.ok()) {
+      return absl::StrCat("Not checked: whether ", peer,
+                          " has a newer backup, and space for the restored store. ", peer,
+                          " does not respond (", peer_.status().message(), ").\n");
+    }
+    std::string lines;
+    if (!peer_->disk)
+      absl::StrAppend(&lines, "Not checked: whether ", peer, " has space for the restored store.\n");
+    if (peer_->newest_backup > backup.created) {
+      absl::StrAppend(&lines, peer, " has a newer backup, from ", BackupTimeText(*peer_->newest_backup),
+                      ". To use it, run 'lamppost restore' on ", peer, " instead.\n");
+    }
+    return lines;
   }
 
   absl::Status Restore() {
@@ -75,9 +103,22 @@ class RestorePlanner {
                      " has no backup with keys; name a file, or run this command on the other node");
     const absl::StatusOr<BackupFacts> backup = ReadBackupFor(layout_, path, host_);
     if (!backup.ok()) return backup.status();
-    plan_.changes.data = ExchangeFor(node_.id, node_.settings, path);
-    plan_.changes.data->predecessors = Predecessors(*backup);
-    return Confirm(DescribeRestore(path, *backup));
+    DataExchange& data = plan_.changes.data.emplace(ExchangeFor(node_.id, node_.settings, path));
+
+    SpaceCheck space(backup->store_bytes);
+    const uint64_t running_needed_bytes = own_.ok() && own_->disk ? own_->disk->needed_bytes : 0;
+    data.free_bytes_min = space.AddOwn(node_.id, node_.settings, running_needed_bytes, host_);
+    if (peer_.ok() && peer_->disk) space.AddPeer(plan_.peer->id, *peer_->disk);
+    if (absl::Status status = space.Result(); !status.ok()) return status;
+
+    absl::StatusOr<std::string> about_witness = "";
+    if (layout_.witness) data.predecessors = KnownPredecessors();
+    if (layout_.witness && data.predecessors.empty()) {
+      data.predecessors = {backup->cluster_id};
+      about_witness = CheckWitnessIsFree(*layout_.witness, *backup, request_.is_forced, host_);
+    }
+    if (!about_witness.ok()) return about_witness.status();
+    return Confirm(absl::StrCat(DescribeRestore(path, *backup), DescribePeer(*backup), *about_witness));
   }
 
   absl::Status Join() {
@@ -92,9 +133,27 @@ class RestorePlanner {
                          ? "this node has restored the backup, so run this command on " + peer
                          : "to begin a restore, leave out --join. To start this node, run 'lamppost setup'");
     }
+    SpaceCheck space(peer_->store_bytes);
+    space.AddOwn(node_.id, node_.settings, /*running_needed_bytes=*/0, host_);
+    if (absl::Status status = space.Result(); !status.ok()) return status;
     plan_.changes.data = ExchangeFor(node_.id, node_.settings, "");
     return Confirm(
         absl::StrCat(peer, " has restored a backup, and ", node_.id, " will copy it.\n", kCostOfRestore));
+  }
+
+  absl::Status Undo() {
+    DataExchange& data = plan_.changes.data.emplace(ExchangeFor(node_.id, node_.settings, ""));
+    const std::string path = std::filesystem::absolute(request_.former_store).lexically_normal();
+    data.former_store = std::string(absl::StripSuffix(path, "/"));
+    const std::vector<std::string> stores = host_->FormerStores(data.directory);
+    if (!absl::c_linear_search(stores, data.former_store)) {
+      return Refusal(
+          request_.former_store, " is not a former store of ", node_.id, ", which has ",
+          stores.empty() ? "none" : absl::StrJoin(stores, " and "),
+          ". If an interrupted command has already put it back, start the node with 'lamppost setup'");
+    }
+    return Confirm(absl::StrCat(node_.id, " will return to the data in ", data.former_store,
+                                ".\nAll writes since the restore are discarded.\n"));
   }
 
   absl::Status Confirm(const std::string& description) {
@@ -103,8 +162,8 @@ class RestorePlanner {
           description, "The current data of ", node_.id, " will be lost, because its files ",
           "were deleted. If you have no snapshot of it, first run 'lamppost snapshot save FILE'.\n"));
     }
-    return host_->Confirm(absl::StrCat(description, "The current data of ", node_.id, " is kept as ",
-                                       plan_.changes.data->directory, ".before-TIME.\n"));
+    return host_->Confirm(absl::StrCat(description, "The current data of ", node_.id,
+                                       " is kept on its volume, so that you can undo this step.\n"));
   }
 
   const RestoreRequest& request_;
@@ -133,18 +192,9 @@ absl::StatusOr<RestorePlan> PlanRestore(const RestoreRequest& request, SetupHost
   return RestorePlanner(request, host, node, *layout, secrets->front()).Run();
 }
 
-absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::string& path, SetupHost* host) {
-  const absl::StatusOr<BackupFacts> backup = host->ReadBackup(path);
-  if (!backup.ok()) return Refusal("cannot restore ", path, ": ", backup.status().message());
-  if (backup->is_pair == layout.is_pair) return backup;
-  return Refusal(path, " is the backup of a ", backup->is_pair ? "pair" : "cluster",
-                 ", and the mode of its data cannot change; set up the hosts in the same mode");
-}
-
 std::string DescribeRestore(const std::string& path, const BackupFacts& backup) {
-  return absl::StrCat("The backup ", path, " is from ",
-                      absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", backup.created, absl::UTCTimeZone()),
-                      ", and has ", backup.keys, backup.keys == 1 ? " key" : " keys", ".\n", kCostOfRestore);
+  return absl::StrCat("The backup ", path, " is from ", BackupTimeText(backup.created), ", and has ",
+                      backup.keys, backup.keys == 1 ? " key" : " keys", ".\n", kCostOfRestore);
 }
 
 }  // namespace lamppost::cli

@@ -3,6 +3,9 @@
 // The first node restores the backup with a new cluster id. It therefore never merges with the old data of
 // its peer, and --await-first-sync keeps it from serving. At the witness, it ends the rights of the old data.
 // The second node sets its data aside, and copies from the first one. Only then the pair serves the backup.
+//
+// Both nodes keep their old stores. An undo puts such a store back, at one node at a time. Together, the two
+// old stores have all acknowledged writes, so they serve again without the witness's old record.
 #ifndef LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
 #define LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
 
@@ -18,8 +21,10 @@ namespace lamppost::cli {
 
 // The command line.
 struct RestoreRequest {
-  std::string backup;  // Empty: the newest daily backup with keys.
-  bool joins = false;  // Copies the backup that the peer has restored.
+  std::string backup;             // Empty: the newest backup with keys.
+  bool joins = false;             // Copies the backup that the peer has restored.
+  std::string former_store = {};  // The directory that an undo puts back. Empty: this is no undo.
+  bool is_forced = false;         // Goes on although the pair of the backup still uses the witness.
   bool is_confirmed = false;
 };
 
@@ -32,8 +37,6 @@ struct RestorePlan {
 // Errors as for Refusal.
 absl::StatusOr<RestorePlan> PlanRestore(const RestoreRequest& request, SetupHost* host);
 
-// Returns a Refusal unless the file is a complete backup with the shape of the layout.
-absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::string& path, SetupHost* host);
 // Returns the lines that the user has to confirm.
 std::string DescribeRestore(const std::string& path, const BackupFacts& backup);
 

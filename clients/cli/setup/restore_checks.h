@@ -1,0 +1,53 @@
+// The checks that `lamppost restore` and `lamppost setup --restore` make before they change anything.
+#ifndef LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_CHECKS_H_
+#define LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_CHECKS_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "clients/cli/setup/host.h"
+#include "clients/cli/setup/layout.h"
+#include "clients/cli/setup/settings.h"
+
+namespace lamppost::cli {
+
+// Returns a Refusal unless the file is a complete backup with the shape of the layout.
+absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::string& path, SetupHost* host);
+
+// Collects the volumes that have no space for a further store. Each volume must also keep the space that its
+// node needs: for the old store while that node is still running, and for the new store afterwards.
+class SpaceCheck {
+ public:
+  // store_bytes: the size of the new store.
+  explicit SpaceCheck(uint64_t store_bytes) : store_bytes_(store_bytes) {}
+
+  // Checks the volume of this host's node, which has these settings. running_needed_bytes: the DiskFacts of a
+  // node that keeps running while its new store is written, or 0. Returns the space that must stay free.
+  uint64_t AddOwn(const std::string& id, const Settings& settings, uint64_t running_needed_bytes,
+                  SetupHost* host);
+  // Checks the volume of a node that stops before it copies the new store.
+  void AddPeer(const std::string& id, const DiskFacts& disk);
+
+  // Returns a Refusal that says how much space is missing where.
+  absl::Status Result() const;
+
+ private:
+  void Add(const std::string& volume, uint64_t free_bytes, uint64_t room_bytes);
+
+  const uint64_t store_bytes_;
+  std::vector<std::string> problems_;
+};
+
+// Suppose that nobody has confirmed that the backup is from the pair that it is about to replace. It may then
+// be a drill with the backup of a pair that is still running, which the restore would stop through their
+// common witness. Returns a Refusal in that case, unless `is_forced`. Otherwise returns a line for the
+// confirmation, which may be empty.
+absl::StatusOr<std::string> CheckWitnessIsFree(const Server& witness, const BackupFacts& backup,
+                                               bool is_forced, SetupHost* host);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_CHECKS_H_
