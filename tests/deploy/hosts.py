@@ -185,6 +185,14 @@ class Host:
             raise AssertionError(f"{self.name}: '{script}' failed with exit status {process.returncode}:\n{text}")
         return text
 
+    def interrupt(self, command, program, word):
+        """Runs the command, and kills it when it calls the program with that word. Raises AssertionError otherwise."""
+        self.write(f"/root/trap/{program}",
+                   f'#!/bin/sh\ncase "$*" in *{word}*) kill -9 $PPID; exit;; esac\nexec /usr/bin/{program} "$@"\n')
+        output = self.run(f"chmod +x /root/trap/*; export PATH=/root/trap:$PATH; {command}; echo $?; rm /root/trap/*")
+        if not output.endswith("137\n"):
+            raise AssertionError(f"{self.name}: '{command}' has not called {program} with {word}:\n{output}")
+
     def ask(self, script, limit_s=120):
         """Returns the stdout of the script, whether it succeeds or not."""
         return subprocess.run(

@@ -118,11 +118,8 @@ class RecoveryTest(unittest.TestCase):
         return self.site.host(node).run(with_addresses(self.site, command, ["A", "B", "W", "the new A"]))
 
     def interrupt(self, node, command, program, word):
-        """Runs the command, and kills it when it calls the program with that word."""
-        script = f'#!/bin/sh\ncase "$*" in *{word}*) kill -9 $PPID; exit;; esac\nexec /usr/bin/{program} "$@"\n'
-        self.site.host(node).write(f"/root/trap/{program}", script)
-        self.assertRegex(self.at(node, f"chmod +x /root/trap/*; export PATH=/root/trap:$PATH; {command}; echo $?; "
-                                       "rm /root/trap/*"), r"137\n$")
+        command = with_addresses(self.site, command, ["A", "B", "W", "the new A"])
+        self.site.host(node).interrupt(command, program, word)
 
     @contextlib.contextmanager
     def assert_encrypted_traffic(self):
@@ -209,7 +206,7 @@ class RecoveryTest(unittest.TestCase):
             old = site.host("A")
             hosts.wait_for("A to run without a replica",
                            lambda: "A is the primary, and no acknowledged write is lost" in old.ask("lamppost health"))
-            old.run("systemctl disable lamppost-kv@A")  # A boot would wait until the node serves.
+            old.run("systemctl disable lamppost-kv@A")  # A boot would wait a minute for the node.
             old.power_off()
             site.names["A"] = "lp-spare"
             site.host("A").copy_in(site.host("W").directory + "/root/backup.snapshot", "/root/backup.snapshot")
@@ -225,6 +222,8 @@ class RecoveryTest(unittest.TestCase):
         old.boot()
         old.run("systemctl start --no-block lamppost-kv@A")
         hosts.wait_for("the old A to know", lambda: "Unavailable: A has the data from" in old.ask("lamppost health"))
+        site.await_health("A", "^Healthy")  # No advice deletes the secret while the old A uses it.
+        old.power_off()
         self.at("W", site.await_health("A", "'(sed .*?)' on the witness")[1])
         site.await_health("A", "^Healthy")
 
