@@ -33,6 +33,7 @@
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/reasons.h"
+#include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/restore.h"
 #include "services/security/tls.h"
 #include "services/storage/data_directory.h"
@@ -87,7 +88,7 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
                        .is_forced = status.pair().witness().forced(),
                        .store_bytes = status.store_bytes()};
   if (const kv::v1::DiskStatus& disk = status.disk(); disk.capacity_bytes() > 0)
-    facts.disk = {disk.free_bytes(), disk.needed_bytes(), disk.reserve_bytes()};
+    facts.disk = {disk.out_of_inodes() ? 0 : disk.free_bytes(), disk.needed_bytes(), disk.reserve_bytes()};
   if (status.backup().has_restorable_at())
     facts.newest_backup = absl::FromUnixSeconds(status.backup().restorable_at().seconds());
   for (const kv::v1::PeerStatus& peer : status.peers()) {

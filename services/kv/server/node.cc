@@ -28,7 +28,6 @@
 #include "services/kv/server/peer_file.h"
 #include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/backup_room.h"
-#include "services/kv/snapshot/restore.h"
 #include "services/security/secret.h"
 #include "services/server/monitoring/process_metrics.h"
 #include "services/storage/data_directory.h"

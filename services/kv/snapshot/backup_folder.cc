@@ -96,6 +96,20 @@ std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::s
   return BackupsNamed(kWithKeys, folder, node_id);
 }
 
+std::optional<DatedBackup> FindNewestBackup(const std::string& folder) {
+  std::optional<DatedBackup> newest;
+  for (const std::filesystem::path& path : FilesIn(folder)) {
+    // The count in the header includes expired keys and stored scripts, so the name must also be checked.
+    if (path.extension() != kWithKeys || path.string().ends_with(kWithoutKeys)) continue;
+    if (std::error_code ignored; !std::filesystem::is_regular_file(path, ignored)) continue;
+    const std::optional<SnapshotHeader> header = ReadHeaderOfBackup(path);
+    if (!header || header->state.keys == 0) continue;
+    const absl::Time created = absl::FromUnixMillis(static_cast<int64_t>(header->created_unix_ms));
+    if (!newest || created > newest->created) newest = {path, created};
+  }
+  return newest;
+}
+
 std::vector<std::string> UnfinishedBackups(const std::string& folder) {
   std::vector<std::string> paths;
   for (const std::filesystem::path& path : FilesIn(folder)) {

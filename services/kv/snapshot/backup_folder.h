@@ -49,6 +49,15 @@ std::vector<std::string> UnfinishedBackups(const std::string& folder);
 std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
                                         const std::string& newest, size_t keep);
 
+struct DatedBackup {
+  std::string path;
+  absl::Time created;
+};
+
+// Returns the *.snapshot in the folder that has keys, and the latest time in its header. Skips the files
+// whose header is unreadable.
+std::optional<DatedBackup> FindNewestBackup(const std::string& folder);
+
 // What the header of a backup says about the history of its data.
 struct BackupHistory {
   std::string path;

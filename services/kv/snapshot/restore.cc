@@ -235,18 +235,6 @@ absl::Status CheckCounter(const Version& version, const DataState& snapshot) {
                                       ", but the latest write of its node was ", snapshot.max_write));
 }
 
-// Reads no further than the header.
-std::optional<SnapshotHeader> ReadHeader(const fs::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  SnapshotCheck check;
-  char bytes[4096];
-  while (check.header() == nullptr && file) {
-    file.read(bytes, sizeof bytes);
-    if (!check.Read({bytes, static_cast<size_t>(file.gcount())}).ok()) break;
-  }
-  return check.header() == nullptr ? std::nullopt : std::optional(*check.header());
-}
-
 // Returns the share of the file's size that is left after compression, as far as evenly spaced samples show.
 // Like the store, it compresses small blocks with LZ4.
 double SampleCompression(const std::string& path, uint64_t file_bytes) {
@@ -271,22 +259,6 @@ uint64_t EstimateRestoredBytes(const std::string& file, const SnapshotFacts& fac
   constexpr uint64_t kIndexBytesPerRecord = 128;
   const double data_bytes = static_cast<double>(facts.bytes) * SampleCompression(file, facts.bytes);
   return static_cast<uint64_t>(data_bytes * kMargin) + facts.records * kIndexBytesPerRecord;
-}
-
-std::optional<DatedBackup> FindNewestBackup(const std::string& folder) {
-  std::optional<DatedBackup> newest;
-  std::error_code error, ignored;
-  for (fs::directory_iterator it(folder, error), end; it != end; it.increment(error)) {
-    // The count in the header includes expired keys and stored scripts, so the name must also be checked.
-    const fs::path& path = it->path();
-    if (path.extension() != ".snapshot" || path.stem().extension() == ".empty") continue;
-    const std::optional<SnapshotHeader> header =
-        it->is_regular_file(ignored) ? ReadHeader(path) : std::nullopt;
-    if (!header || header->state.keys == 0) continue;
-    const absl::Time created = absl::FromUnixMillis(static_cast<int64_t>(header->created_unix_ms));
-    if (!newest || created > newest->created) newest = {path, created};
-  }
-  return newest;
 }
 
 absl::StatusOr<SnapshotFacts> VerifySnapshotFile(const std::string& file, const ProgressFn& on_progress) {

@@ -6,14 +6,12 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <optional>
 #include <set>
 #include <string>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "absl/time/time.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/snapshot/snapshot_file.h"
@@ -54,15 +52,6 @@ absl::StatusOr<SnapshotFacts> VerifySnapshotFile(
 // Returns about how much disk space the store needs that is restored from this file, erring on the high side.
 // Reads samples of the file, to find out how well the store can compress the data.
 uint64_t EstimateRestoredBytes(const std::string& file, const SnapshotFacts& facts);
-
-struct DatedBackup {
-  std::string path;
-  absl::Time created;
-};
-
-// Returns the *.snapshot in the folder that has keys, and the latest time in its header. Skips the files
-// whose header is unreadable.
-std::optional<DatedBackup> FindNewestBackup(const std::string& folder);
 
 // Creates a node's data directory from a snapshot file. Checks the file while reading it. After an error, the
 // directory is as before. FAILED_PRECONDITION (DATA_DIR_NOT_EMPTY) unless the directory is missing or empty;

@@ -10,6 +10,7 @@
 #include "services/kv/core/replication/replicator.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/transaction_fixture.h"
+#include "services/kv/snapshot/backup_folder.h"
 #include "services/kv/snapshot/testing/sample.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/testing/memory_storage.h"
