@@ -21,30 +21,30 @@ enum EpochFlag : uint64_t {
 
 uint64_t FlagsOf(const EpochRecord& record) {
   uint64_t flags = 0;
-  if (record.is_forced) flags |= kForced;
+  if (record.local.is_forced) flags |= kForced;
   if (record.is_store_new) flags |= kNewStore;
-  if (record.has_missed_writes) flags |= kMissedWrites;
-  if (record.loss == Loss::kWritesOfPeer) flags |= kLacksWritesOfPeer;
-  if (record.loss == Loss::kRestOfSync) flags |= kLacksRestOfSync;
-  if (record.loss == Loss::kBothStores) flags |= kLacksBothStores;
+  if (record.local.has_missed_writes) flags |= kMissedWrites;
+  if (record.local.loss == Loss::kWritesOfPeer) flags |= kLacksWritesOfPeer;
+  if (record.local.loss == Loss::kRestOfSync) flags |= kLacksRestOfSync;
+  if (record.local.loss == Loss::kBothStores) flags |= kLacksBothStores;
   if (record.is_store_blank) flags |= kBlankStore;
-  if (record.has_claimed_last) flags |= kHasClaimedLast;
-  if (record.leaves_claims_to_peer) flags |= kLeavesClaimsToPeer;
-  if (record.has_abandoned_copy) flags |= kHasAbandonedCopy;
+  if (record.local.has_claimed_last) flags |= kHasClaimedLast;
+  if (record.local.leaves_claims_to_peer) flags |= kLeavesClaimsToPeer;
+  if (record.local.has_abandoned_copy) flags |= kHasAbandonedCopy;
   return flags;
 }
 
 void SetFlags(uint64_t flags, EpochRecord* record) {
-  record->is_forced = (flags & kForced) != 0;
+  record->local.is_forced = (flags & kForced) != 0;
   record->is_store_new = (flags & kNewStore) != 0;
-  record->has_missed_writes = (flags & kMissedWrites) != 0;
-  if ((flags & kLacksWritesOfPeer) != 0) record->loss = Loss::kWritesOfPeer;
-  if ((flags & kLacksRestOfSync) != 0) record->loss = Loss::kRestOfSync;
-  if ((flags & kLacksBothStores) != 0) record->loss = Loss::kBothStores;
+  record->local.has_missed_writes = (flags & kMissedWrites) != 0;
+  if ((flags & kLacksWritesOfPeer) != 0) record->local.loss = Loss::kWritesOfPeer;
+  if ((flags & kLacksRestOfSync) != 0) record->local.loss = Loss::kRestOfSync;
+  if ((flags & kLacksBothStores) != 0) record->local.loss = Loss::kBothStores;
   record->is_store_blank = (flags & kBlankStore) != 0;
-  record->has_claimed_last = (flags & kHasClaimedLast) != 0;
-  record->leaves_claims_to_peer = (flags & kLeavesClaimsToPeer) != 0;
-  record->has_abandoned_copy = (flags & kHasAbandonedCopy) != 0;
+  record->local.has_claimed_last = (flags & kHasClaimedLast) != 0;
+  record->local.leaves_claims_to_peer = (flags & kLeavesClaimsToPeer) != 0;
+  record->local.has_abandoned_copy = (flags & kHasAbandonedCopy) != 0;
 }
 
 }  // namespace
@@ -61,11 +61,11 @@ std::string EncodeEpochRecord(const EpochRecord& record) {
   PutVarint(record.store, &out);
   PutVarint(record.durability == Durability::kSync, &out);
   PutVarint(FlagsOf(record), &out);
-  PutVarint(record.primary_timeout_ms, &out);
-  PutOrigin(record.writer, &out);
-  PutVersionVector(record.accepted_parts, &out);
-  PutString(record.own_address, &out);
-  PutVarint(record.recorded_store, &out);
+  PutVarint(record.local.primary_timeout_ms, &out);
+  PutOrigin(record.local.writer, &out);
+  PutVersionVector(record.local.accepted_parts, &out);
+  PutString(record.local.own_address, &out);
+  PutVarint(record.local.recorded_store, &out);
   return out;
 }
 
@@ -84,11 +84,11 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   record.store = decoder.Varint();
   record.durability = decoder.Varint() != 0 ? Durability::kSync : Durability::kInterval;
   SetFlags(decoder.Varint(), &record);
-  record.primary_timeout_ms = decoder.Varint();
-  record.writer = decoder.GetOrigin();
-  record.accepted_parts = GetVersionVector(&decoder);
-  record.own_address = std::string(decoder.StringView());
-  record.recorded_store = decoder.Varint();
+  record.local.primary_timeout_ms = decoder.Varint();
+  record.local.writer = decoder.GetOrigin();
+  record.local.accepted_parts = GetVersionVector(&decoder);
+  record.local.own_address = std::string(decoder.StringView());
+  record.local.recorded_store = decoder.Varint();
   if (!decoder.Done() || record.fence == 0) return DamagedRecord("epoch");
   return record;
 }

@@ -15,20 +15,11 @@
 
 namespace lamppost::kv {
 
-struct EpochRecord {
-  // The next five fields are copies of the ElectionState fields with the same names.
-  uint64_t fence = 1;
-  uint64_t claims = 0;
-  Epoch epoch;
-  bool is_store_new = false;
-  bool is_store_blank = false;
+// The stored facts that are not part of the node's ElectionState.
+struct LocalRecord {
   // The pending data loss (loss.h) that keeps this node from serving, whether this node or its peer detected
   // it. Never kUnknown.
   Loss loss = Loss::kNone;
-  // Copies of WitnessState::url and WitnessState::store.
-  std::string witness_url;
-  uint64_t store = 0;
-  Durability durability = Durability::kSync;  // The durability mode of the process that wrote this record.
   bool is_forced = false;  // An operator has forced a failover to this node; see Failover::Force.
   // The failover timeout of the primary that this node followed last. After a restart, the node needs this
   // value to know how long the lease that it granted to that primary can still last.
@@ -51,13 +42,30 @@ struct EpochRecord {
   std::string own_address;
   // The pair has served clients without this store, and the store has neither served nor been in sync since.
   bool has_missed_writes = false;
-  // The latest value of `store` that the node has seen in the witness's record. 0: none.
+  // The latest WitnessState::store of this node that it has seen in the witness's record. 0: none.
   uint64_t recorded_store = 0;
+
+  friend bool operator==(const LocalRecord&, const LocalRecord&) = default;
+};
+
+// The whole record. Failover assembles it only to store it.
+struct EpochRecord {
+  // The fields of ElectionState with the same names.
+  uint64_t fence = 1;
+  uint64_t claims = 0;
+  Epoch epoch;
+  bool is_store_new = false;
+  bool is_store_blank = false;
+  // WitnessState::url and WitnessState::store.
+  std::string witness_url;
+  uint64_t store = 0;
+  Durability durability = Durability::kSync;  // The durability mode of the process that wrote this record.
+  LocalRecord local;
 
   friend bool operator==(const EpochRecord&, const EpochRecord&) = default;
 };
 
-// REQUIRES: record.writer has a node id.
+// REQUIRES: record.local.writer has a node id.
 std::string EncodeEpochRecord(const EpochRecord& record);
 // Returns the stored record, or a default record with an empty `writer` if none is stored. Fails with
 // DATA_LOSS if the record is corrupt.

@@ -48,49 +48,50 @@ auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& o
 }  // namespace
 
 Failover::Failover(const FailoverOptions& options, const ReplicatorView* replicator, PairControl* control,
-                   EpochRecord record)
+                   const EpochRecord& stored)
     : options_(options),
       replicator_(replicator),
       control_(control),
+      record_(stored.local),
       detector_(&options_, replicator),
-      report_(&options_, replicator, &detector_),
-      record_(std::move(record)),
-      pending_loss_(record_.loss) {
+      heartbeats_(&options_, replicator, &detector_, &state_),
+      pending_loss_(record_.loss),
+      report_(&options_, replicator, &detector_) {
+  state_.epoch = stored.epoch;
+  state_.fence = stored.fence;
+  state_.claims = stored.claims;
+  state_.is_store_new = stored.is_store_new;
+  state_.is_store_blank = stored.is_store_blank;
   if (record_.writer.node_id.empty()) {
     record_.writer.node_id = replicator->options().node_id;
     // A store that replaces a corrupt one does not count as new. The replacement happens only after the peer
     // has confirmed that it has all acknowledged writes, so no write was lost.
-    record_.is_store_new = !replicator->options().replaces_store;
+    state_.is_store_new = !replicator->options().replaces_store;
     // A store that was restored from a snapshot is not blank, even if the snapshot has no keys. Unlike an
     // empty store, a restored store starts with a final cluster id.
-    record_.is_store_blank =
-        record_.is_store_new && !replicator->cluster_id().is_final && replicator->data_state().keys == 0;
+    state_.is_store_blank =
+        state_.is_store_new && !replicator->cluster_id().is_final && replicator->data_state().keys == 0;
     record_.accepted_parts = replicator->data().PartiallySynced();
   }
-  state_.epoch = record_.epoch;
-  state_.fence = record_.fence;
-  state_.claims = record_.claims;
-  state_.is_store_new = record_.is_store_new;
-  state_.is_store_blank = record_.is_store_blank;
   // Unless the previous process was serving without a replica, it may have granted a lease just before it
   // exited. So this process waits for that lease to expire before it tries to get a claim.
   const Epoch& epoch = state_.epoch;
   const bool was_alone = epoch.in_sync.size() == 1 && epoch.primary.node_id == replicator->options().node_id;
-  if (!was_alone && replicator->members().count() > 1) lease_given_ms_ = 0;
+  if (!was_alone && replicator->members().count() > 1) heartbeats_.InheritLease();
 }
 
 absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options,
                                                          const ReplicatorView* replicator,
                                                          PairControl* control, const StoreReader& store,
                                                          std::string witness_url) {
-  absl::StatusOr<EpochRecord> record = ReadEpochRecord(store);
-  if (!record.ok()) return record.status();
-  std::unique_ptr<Failover> failover(new Failover(options, replicator, control, *std::move(record)));
+  const absl::StatusOr<EpochRecord> stored = ReadEpochRecord(store);
+  if (!stored.ok()) return stored.status();
+  std::unique_ptr<Failover> failover(new Failover(options, replicator, control, *stored));
   failover->record_.is_forced &= !witness_url.empty();
-  failover->record_.leaves_claims_to_peer |= witness_url.empty() && !failover->record_.witness_url.empty();
+  failover->record_.leaves_claims_to_peer |= witness_url.empty() && !stored->witness_url.empty();
   if (failover->record_.has_abandoned_copy) control->KeepPartOfFirstCopy();
   control->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
-  if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url));
+  if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url), *stored);
   control->SetFence(ReplicatorFenceOf(failover->state_));
   control->SetAuthority(failover->authority());
   control->SetExpiryDuty(failover->expiry_duty());
@@ -111,14 +112,14 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
 // unacknowledged writes only on the replica. The former primary cannot roll back writes that it has lost. If
 // it served without the replica, it would later receive those old writes from the replica, and mix them with
 // its newer writes.
-void Failover::OpenWitness(std::string url) {
+void Failover::OpenWitness(std::string url, const EpochRecord& stored) {
   const ReplicatorOptions& options = replicator_->options();
   const bool has_sent_early =
       state_.epoch.primary.node_id == options.node_id && state_.epoch.in_sync.size() > 1;
   const bool keeps_name =
-      record_.witness_url == url && (options.continuity == Continuity::kProven ||
-                                     (record_.durability == Durability::kSync && !has_sent_early));
-  state_.witness = {.url = std::move(url), .store = keeps_name ? record_.store : options.boot_id};
+      stored.witness_url == url && (options.continuity == Continuity::kProven ||
+                                    (stored.durability == Durability::kSync && !has_sent_early));
+  state_.witness = {.url = std::move(url), .store = keeps_name ? stored.store : options.boot_id};
   witness_.emplace(&options_, replicator_, &detector_, state_.witness, record_.is_forced);
 }
 
@@ -129,8 +130,8 @@ void Failover::OpenWitness(std::string url) {
 // drop. So a heartbeat with a higher `claims` marks this node as out of the in-sync set as soon as the
 // heartbeat arrives.
 void Failover::Receive(Heartbeat heartbeat) {
-  is_heartbeat_due_ |= detector_.Receive(std::move(heartbeat));
-  if (primary() == nullptr && detector_.latest().state.claims > state_.claims) is_in_sync_set_ = false;
+  if (detector_.Receive(std::move(heartbeat))) heartbeats_.Request();
+  if (primary() == nullptr && detector_.latest().state.claims > state_.claims) standing_.Leave();
 }
 
 void Failover::Drained(uint64_t route_version) {
@@ -180,7 +181,7 @@ absl::Status Failover::Force() {
                                   : CheckReady(is_receiving ? Readiness::kFilling : replicator_->readiness());
   // Without a witness, is_forced is cleared when the node gets its next claim. A node that already has a
   // claim does not set the flag, because the flag would stay set and force a later claim.
-  record_.is_forced |= status.ok() && (witness_ || !has_claim_);
+  record_.is_forced |= status.ok() && (witness_ || !has_claim());
   return status;
 }
 
@@ -188,7 +189,7 @@ absl::Status Failover::Force() {
 
 void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   NoticePause(now_ms);
-  stepped_ms_ = alive_ms_ = now_ms;
+  heartbeats_.NoteStep(now_ms);
   if (const std::optional<Heartbeat> unreadable = detector_.TakeUnreadable())
     control_->NoteUnreadable({unreadable->sender.node_id, unreadable->boot_id}, unreadable->dialect);
   // A replica regards its primary as lost only when it may try to take over, which is head_start_ms after the
@@ -198,7 +199,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   // A primary that runs an incompatible release cannot report a drop, so assume that it has dropped this
   // node.
   if (primary() == nullptr && detector_.peer() == nullptr && detector_.HearsIncompatiblePeer())
-    is_in_sync_set_ = false;
+    standing_.Leave();
   state_.service_level = service_level;
   if (std::exchange(abandons_copy_, false)) {
     report_.Log(
@@ -221,28 +222,18 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   NoteMissedWrites();
   ConfigureReplicator();
   control_->SetAuthority(authority());
-  const Contact* const peer = detector_.peer();
-  const bool is_needed = is_in_sync_set_ && peer != nullptr && !peer->state().is_stopping;
-  has_stopped_ = state_.is_stopping && !is_needed;
   UpdateRoute();
   control_->SetExpiryDuty(expiry_duty());
   UpdateReport();
 }
 
 void Failover::NoticePause(uint64_t now_ms) {
-  const bool is_long = now_ms >= alive_ms_ + options_.long_pause_ms();
-  if (!is_long || !is_in_sync_set_ || state_.epoch.in_sync.size() < 2) return;
-  if (!woke_ms_) {
+  if (!heartbeats_.HasPaused(now_ms) || !standing_.is_member() || state_.epoch.in_sync.size() < 2) return;
+  if (!standing_.is_in_doubt()) {
     report_.Log("this node was paused; asking the other members whether it is still in sync", Severity::kNote,
-                {{"pause_ms", absl::StrCat(now_ms - alive_ms_)}});
+                {{"pause_ms", absl::StrCat(heartbeats_.PauseMs(now_ms))}});
   }
-  woke_ms_ = now_ms;
-}
-
-// Whether the peer has echoed a heartbeat that this node sent after its latest long pause. An older echo may
-// have waited in a socket buffer during the pause, and proves nothing.
-bool Failover::HasFreshEcho(const Contact& contact) const {
-  return contact.latest.heard.sent_ms >= woke_ms_.value_or(0);
+  standing_.Doubt(now_ms);
 }
 
 // Decides whether this node is in sync, that is, whether it could safely take over from its peer.
@@ -254,8 +245,8 @@ bool Failover::HasFreshEcho(const Contact& contact) const {
 // | is in the middle of a catch-up, as a candidate may be  | no      | it may have half of a transaction  |
 // | otherwise                                              | yes     |                                    |
 void Failover::UpdateInSync() {
-  state_.is_in_sync =
-      is_in_sync_set_ && !woke_ms_ && replicator_->data().HasWholeEvents(state_.epoch.primary);
+  state_.is_in_sync = standing_.is_member() && !standing_.is_in_doubt() &&
+                      replicator_->data().HasWholeEvents(state_.epoch.primary);
 }
 
 // An interrupted catch-up can leave half of a transaction, and an in-sync replica may have to take over at
@@ -264,8 +255,8 @@ void Failover::UpdateInSync() {
 // has already begun.
 void Failover::ConfigureReplicator() {
   const Origin& origin = state_.epoch.primary;
-  const bool stays_whole =
-      is_in_sync_set_ && state_.leader != replicator_->me() && replicator_->data().HasWholeEvents(origin);
+  const bool stays_whole = standing_.is_member() && state_.leader != replicator_->me() &&
+                           replicator_->data().HasWholeEvents(origin);
   control_->RequireWholeEvents(stays_whole ? std::make_optional(origin) : std::nullopt);
   const std::vector<Peer>& peers = replicator_->peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
@@ -289,17 +280,9 @@ void Failover::NoteAddresses() {
 // Suppose that both nodes have blank stores and wait, and that the operator then gives one node a backup or
 // its old store. The other node must adopt the cluster id of that data, which is possible only while its own
 // id is provisional. So a waiting node with a new store does not make its id final.
-//
-// Suppose that two blank stores start serving while the witness does not answer. If the witness later reports
-// an earlier pair at the same addresses, the status must warn the operator that the data of that pair is
-// missing (WitnessStatus::knows_earlier_pair). has_begun_blank_ remembers such a start. Each node sets that
-// flag as early as the election: the primary's store stops being blank as soon as it serves, and the replica
-// could then no longer see that both stores were blank.
 void Failover::LeaveNewStore() {
-  if (state_.is_store_blank) {
-    has_begun_blank_ |= detector_.latest().state.is_store_blank && witness_ && witness_->has_failed();
-    has_begun_blank_ &= state_.role != Role::kWaiting && !record_.is_forced;
-  }
+  if (state_.is_store_blank)
+    report_.NoteBlankStore(state_.role, witness_ ? &*witness_ : nullptr, record_.is_forced);
   if (MayServe() || HasInSyncPeer()) state_.is_store_new = state_.is_store_blank = false;
   const bool waits = state_.role == Role::kWaiting || pending_loss_ != Loss::kNone;
   control_->HoldClusterId(witness_ && state_.is_store_new && waits);
@@ -370,10 +353,10 @@ void Failover::Decide() {
 // primaries until they have exchanged their writes.
 void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
-  const bool have_both_served = has_claim_ && !witness_;
+  const bool have_both_served = has_claim() && !witness_;
   if (peer.state().claims <= state_.claims || have_both_served) return control_->Confirm(kept);
   record_.has_missed_writes = true;
-  is_in_sync_set_ = false;
+  standing_.Leave();
   if (primary() != nullptr) BecomeWaiting(absl::StrCat(peer.node_id(), " has run without a replica"));
   if (replicator_->data().HasUnconfirmed() && MustUndo(peer)) report_.LogUndo(control_->Undo(kept));
   control_->Confirm(UINT64_MAX);
@@ -437,7 +420,7 @@ void Failover::StepAs(Voter*) {
   // Suppose that the candidate has won, and that a catch-up from it arrives before the heartbeat that
   // announces its new epoch. A new primary starts with only itself in the in-sync set. So once this node has
   // a part of that catch-up, it knows that it is no longer in the set.
-  if (!replicator_->data().HasWholeEvents(state_.leader)) is_in_sync_set_ = false;
+  if (!replicator_->data().HasWholeEvents(state_.leader)) standing_.Leave();
   const Contact* const peer = detector_.peer();
   if (!HasRole(peer, Role::kCandidate) || peer->origin() != state_.leader) Become<Waiting>({});
 }
@@ -463,8 +446,8 @@ void Failover::Follow(const Contact& peer, bool is_new) {
       other.epoch.primary == state_.epoch.primary && other.epoch.number < state_.epoch.number;
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
   if (has_changed && state_.epoch.in_sync.size() > 1) new_link_ms_.reset();  // The peer has returned.
-  is_in_sync_set_ = state_.epoch.Includes(replicator_->me());
-  if (other.is_in_sync && HasFreshEcho(peer)) woke_ms_.reset();
+  standing_.Adopt(state_.epoch, replicator_->me());
+  if (other.is_in_sync) standing_.Verify(peer.latest.heard);
   record_.primary_timeout_ms = peer.latest.timeout_ms;
   if (is_new || has_changed) report_.SayEpoch(state_.epoch, absl::StrCat("reported by ", peer.node_id()));
 }
@@ -472,27 +455,19 @@ void Failover::Follow(const Contact& peer, bool is_new) {
 // The primary.
 
 void Failover::StepAs(Primary* primary) {
-  if (state_.leader != replicator_->me()) {
-    is_in_sync_set_ = false;
-    return BecomeWaiting("this node's store has a new identity");
-  }
+  if (state_.leader != replicator_->me()) return StepDown("this node's store has a new identity");
   // A pending loss makes the primary step down. With Loss::kUnknown the primary keeps its role at first,
   // because the witness usually answers within a moment. Once the primary has begun to refuse its own
   // clients, it steps down, so that the replica stops forwarding clients and refuses them, too.
   if (pending_loss_ != Loss::kNone &&
-      (pending_loss_ != Loss::kUnknown || route_.kind == Route::Kind::kRefuse)) {
-    is_in_sync_set_ = false;
-    return BecomeWaiting("acknowledged writes may have been lost with a store");
-  }
+      (pending_loss_ != Loss::kUnknown || route_.kind == Route::Kind::kRefuse))
+    return StepDown("acknowledged writes may have been lost with a store");
   using enum InSyncSet::Rejoin;
   const bool needs_replica = !MayServe() && route_.kind != Route::Kind::kExecute;
   const std::string why = primary->in_sync_set.Update(pending_loss_ == Loss::kUnknown ? kNever
                                                       : needs_replica                 ? kAtOnce
                                                                                       : kAfterDelay);
-  if (MayBeReplaced(*primary)) {
-    is_in_sync_set_ = false;
-    return BecomeWaiting(absl::StrCat("this node was paused, and ", why));
-  }
+  if (MayBeReplaced(*primary)) return StepDown(absl::StrCat("this node was paused, and ", why));
   if (!why.empty()) BeginEpoch(NextNumber(), why);
   ConfirmWrites();
   if (primary->resignation) return ContinueResignation(primary);
@@ -505,11 +480,11 @@ void Failover::StepAs(Primary* primary) {
 // replica leaves the in-sync set after a long pause of this node, before a fresh echo has shown that it still
 // follows this node.
 bool Failover::MayBeReplaced(const Primary& primary) {
-  if (!woke_ms_) return false;
+  if (!standing_.is_in_doubt()) return false;
   if (primary.in_sync_set.state() != FollowerState::kInSync) return true;
   const Contact& peer = *detector_.peer();
-  if (peer.state().role == Role::kReplica && peer.state().leader == state_.leader && HasFreshEcho(peer))
-    woke_ms_.reset();
+  if (peer.state().role == Role::kReplica && peer.state().leader == state_.leader)
+    standing_.Verify(peer.latest.heard);
   return false;
 }
 
@@ -518,8 +493,8 @@ bool Failover::MayBeReplaced(const Primary& primary) {
 // is the primary.
 void Failover::ConfirmWrites() {
   const InSyncSet& in_sync_set = primary()->in_sync_set;
-  control_->LogUndoableWrites(!has_claim_ || in_sync_set.state() != FollowerState::kOut);
-  if (has_claim_) control_->Confirm(in_sync_set.confirmed_counter());
+  control_->LogUndoableWrites(!has_claim() || in_sync_set.state() != FollowerState::kOut);
+  if (has_claim()) control_->Confirm(in_sync_set.confirmed_counter());
 }
 
 void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
@@ -594,20 +569,21 @@ void Failover::ContinueResignation(Primary* primary) {
 // Claims.
 
 void Failover::PursueClaim() {
-  const bool had_claim = has_claim_;
+  const bool had_claim = has_claim();
   if (HasInSyncPeer()) record_.is_forced = false;
   CompareWitnesses();
   if (witness_) {
     AskWitness(ChooseIntent());
   } else {
-    intent_ = ChooseIntent();
-    has_claim_ = intent_ == Intent::kClaim && DoesTimerGrantClaim();
+    timer_claim_ = ChooseIntent() != Intent::kClaim ? Claim::kNone
+                   : DoesTimerGrantClaim()          ? Claim::kHeld
+                                                    : Claim::kWanted;
   }
-  if (has_claim_ && !had_claim) ServeAlone();
-  if (!has_claim_ && had_claim) ConfirmWrites();
+  if (has_claim() && !had_claim) ServeAlone();
+  if (!has_claim() && had_claim) ConfirmWrites();
   if (MayServe()) record_.writer = state_.leader;
   if (HasInSyncPeer() || state_.role == Role::kReplica) record_.has_claimed_last = false;
-  record_.has_claimed_last |= has_claim_;
+  record_.has_claimed_last |= has_claim();
 }
 
 // Prevents a split brain while only one node has a witness, as when an operator adds or removes the witness.
@@ -654,18 +630,19 @@ Failover::Intent Failover::ChooseIntent() const {
   const auto claim_unless = [](bool waits) { return waits ? Intent::kWatch : Intent::kClaim; };
   const uint64_t now_ms = detector_.running_ms();
   if (primary() != nullptr && HasInSyncPeer()) return Intent::kRelease;
-  if (state_.GivesLease(replicator_->me()) || (record_.leaves_claims_to_peer && !has_claim_))
+  if (state_.GivesLease(replicator_->me()) || (record_.leaves_claims_to_peer && !has_claim()))
     return Intent::kWatch;
   if (primary() != nullptr) {
     const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
-    return claim_unless(intent_ != Intent::kClaim && is_joining && now_ms < served_ms_ + options_.lease_ms());
+    return claim_unless(claim() == Claim::kNone && is_joining && now_ms < served_ms_ + options_.lease_ms());
   }
   if (detector_.WereHeartbeatsSuspended() || record_.loss != Loss::kNone || AwaitsIncompatiblePeer())
     return Intent::kWatch;
   if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
     return Intent::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
-  if (lease_given_ms_ && now_ms < *lease_given_ms_ + timeout_ms + options_.head_start_ms())
+  const std::optional<uint64_t>& lease_given_ms = heartbeats_.lease_given_ms();
+  if (lease_given_ms && now_ms < *lease_given_ms + timeout_ms + options_.head_start_ms())
     return Intent::kWatch;
   // A new primary can wait for the duration of a lease before it tries to get a claim. The replica waits
   // longer, so that the primary gets the claim first.
@@ -680,12 +657,11 @@ Failover::Intent Failover::ChooseIntent() const {
 // claim while it is stopping or not ready, or while it may have half of a transaction.
 void Failover::AskWitness(Intent intent) {
   witness_->set_forced(record_.is_forced);
-  const bool goes_on = primary() != nullptr && intent_ == Intent::kClaim;
+  const bool goes_on = primary() != nullptr && claim() != Claim::kNone;
   const bool may_begin = state_.MayStand() && (HasWholeTransactions() || record_.is_forced);
-  intent_ = intent == Intent::kClaim && !goes_on && !may_begin ? Intent::kWatch : intent;
-  if (std::string warning = witness_->Step(intent_); !warning.empty())
+  if (intent == Intent::kClaim && !goes_on && !may_begin) intent = Intent::kWatch;
+  if (std::string warning = witness_->Step(intent); !warning.empty())
     report_.Log(std::move(warning), Severity::kWarning);
-  has_claim_ = witness_->has_claim();
   state_.witness.incarnation = witness_->state().incarnation;
 }
 
@@ -694,7 +670,7 @@ void Failover::AskWitness(Intent intent) {
 // witness's claim and extends the expiry of a hash. If A stopped waiting for B, it would remove the hash at
 // its old expiry, and that removal would later delete the hash on B, too.
 Authority Failover::authority() const {
-  if (!has_claim_) return Authority::kNone;
+  if (!has_claim()) return Authority::kNone;
   return witness_ ? Authority::kSole : Authority::kShared;
 }
 
@@ -744,7 +720,7 @@ bool Failover::HasServedAloneLast() const {
 // transactions of earlier primaries when it joined, so only those of the current primary can be incomplete.
 // Any other node has to check all origins.
 bool Failover::HasWholeTransactions() const {
-  if (is_in_sync_set_) return replicator_->data().HasWholeEvents(state_.epoch.primary);
+  if (standing_.is_member()) return replicator_->data().HasWholeEvents(state_.epoch.primary);
   return absl::c_all_of(replicator_->data_state().received, [this](const VersionVector::Entry& entry) {
     return replicator_->data().HasWholeEvents(entry.first) ||
            entry.second <= record_.accepted_parts.At(entry.first);
@@ -817,8 +793,7 @@ void Failover::Become(Origin leader, Arguments... arguments) {
   control_->LogUndoableWrites(false);
   ++route_.version;
   if (primary() != nullptr) return;
-  intent_ = Intent::kWatch;
-  has_claim_ = false;
+  timer_claim_ = Claim::kNone;
   if (witness_) witness_->GiveUp();
 }
 
@@ -828,10 +803,16 @@ void Failover::BecomeWaiting(std::string why) {
   election_reason_ = std::move(why);
 }
 
+// Gives up the role of the primary without a handover, after which the peer may have writes that this node is
+// missing.
+void Failover::StepDown(std::string why) {
+  standing_.Leave();
+  BecomeWaiting(std::move(why));
+}
+
 void Failover::BecomePrimary(const std::string& why, Severity severity) {
   Become<Primary>(replicator_->me(), &options_, replicator_, &detector_);
-  is_in_sync_set_ = true;
-  woke_ms_.reset();
+  standing_.Lead();
   ConfirmWrites();
   BeginEpoch(std::max(state_.fence, state_.epoch.number + 1), why, severity);
 }
@@ -912,7 +893,7 @@ Freshness Failover::freshness() const {
 // primary, or if a rollback takes long. A rollback is timed by the monotonic clock, because the running time
 // (failure_detector.h) leaves out most of its long groups.
 bool Failover::MustRefuse() const {
-  if (undo_began_ms_ && stepped_ms_ - *undo_began_ms_ >= kUndoWaitMs) return true;
+  if (undo_began_ms_ && detector_.now_ms() - *undo_began_ms_ >= kUndoWaitMs) return true;
   return (witness_ || record_.leaves_claims_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync() ||
           AwaitsIncompatiblePeer()) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
@@ -925,8 +906,9 @@ void Failover::UpdateRoute() {
   const Contact* const peer = detector_.peer();
   const bool follows = state_.role == Role::kReplica;
   if ((follows && pending_loss_ == Loss::kNone) || MayServe()) served_ms_ = detector_.running_ms();
-  undo_began_ms_ = replicator_->data().IsUndoing() ? std::make_optional(undo_began_ms_.value_or(stepped_ms_))
-                                                   : std::nullopt;
+  undo_began_ms_ = replicator_->data().IsUndoing()
+                       ? std::make_optional(undo_began_ms_.value_or(detector_.now_ms()))
+                       : std::nullopt;
   const bool refuses = MustRefuse();
   const Route::Kind before = route_.kind;
   if (follows) {
@@ -965,97 +947,42 @@ void Failover::UpdateReport() {
                   .loss = pending_loss_,
                   .waits_for_timer_ms = waits_for_timer ? detector_.running_ms() - leaderless_since_ms_ : 0,
                   .leaves_claims_to_peer = record_.leaves_claims_to_peer,
-                  .has_begun_blank = has_begun_blank_ && !state_.is_store_blank,
                   .freshness = freshness()});
 }
 
 void Failover::WriteTo(Output* output) {
   report_.WriteTo(output);
-  record_.fence = state_.fence;
-  record_.claims = state_.claims;
-  record_.epoch = state_.epoch;
-  record_.is_store_new = state_.is_store_new;
-  record_.is_store_blank = state_.is_store_blank;
-  record_.witness_url = state_.witness.url;
-  record_.store = state_.witness.store;
-  record_.durability = replicator_->options().durability;
-  if (record_ == stored_record_) return;
-  stored_record_ = record_;
-  output->batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(record_));
+  EpochRecord record = {.fence = state_.fence,
+                        .claims = state_.claims,
+                        .epoch = state_.epoch,
+                        .is_store_new = state_.is_store_new,
+                        .is_store_blank = state_.is_store_blank,
+                        .witness_url = state_.witness.url,
+                        .store = state_.witness.store,
+                        .durability = replicator_->options().durability,
+                        .local = record_};
+  if (record == written_) return;
+  output->batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(record));
+  written_ = std::move(record);
   output->urgency = Urgency::kMustBeStable;
 }
 
-// Heartbeats.
-
-std::optional<OutgoingHeartbeat> Failover::TakeHeartbeat() {
-  // After a long pause, the primary may have dropped this node, so the node's state may be outdated. A new
-  // echo would tell the peer that this state still holds, so the node sends no new heartbeat until a Step has
-  // noticed the pause.
-  if (kept_alive_ms_ >= alive_ms_ + options_.long_pause_ms()) return std::nullopt;
-  if (!is_heartbeat_due_ && state_ == sent_state_ && alive_ms_ - sent_ms_ < options_.heartbeat_ms())
-    return std::nullopt;
-  is_heartbeat_due_ = false;
-  sent_state_ = state_;
-  sent_ms_ = alive_ms_;
-  sent_.reset();
-  const std::optional<PeerIndex> index = detector_.OnlyPeer();
-  if (!index) return std::nullopt;
-  // An incompatible peer gets heartbeats, too, so that it knows that this node is running even during a long
-  // group.
-  const Peer& peer = replicator_->peers()[*index];
-  if (!peer.has_answered() && !peer.incompatibility()) return std::nullopt;
-  // A node is silent during a rollback. Otherwise a restarted peer would wait for this node's vote, possibly
-  // forever, because a rollback on a full disk may never finish.
-  if (replicator_->data().IsUndoing()) return std::nullopt;
-  sent_ = {*index,
-           {.sender = replicator_->me(),
-            .cluster = replicator_->options().cluster,
-            .cluster_id = replicator_->cluster_id().final_value(),
-            .boot_id = replicator_->options().boot_id,
-            .sequence = ++sequence_,
-            .sent_ms = sent_ms_,
-            .timeout_ms = options_.timeout_ms,
-            .state = state_,
-            .version_vector = replicator_->data().confirmable(),
-            .partial_writes = replicator_->data().PartiallySyncedOf(peer.node_id()),
-            .accepted_parts = record_.accepted_parts,
-            .receiver_address = peer.address(),
-            .dialect = {replicator_->options().protocol}}};
-  AddEcho(&sent_->heartbeat);
-  return sent_;
-}
-
-void Failover::AddEcho(Heartbeat* heartbeat) {
-  detector_.AddEcho(heartbeat);
+bool Failover::HasStopped() const {
   const Contact* const peer = detector_.peer();
-  if (peer != nullptr && state_.GivesLease(heartbeat->sender)) lease_given_ms_ = peer->reached_ms;
+  const bool is_needed = standing_.is_member() && peer != nullptr && !peer->state().is_stopping;
+  return state_.is_stopping && !is_needed;
 }
 
-// The peer takes a new echo as proof that the state in the same heartbeat still holds. That proof would be
-// false if the state has changed but is not stored yet, or if this node has had a long pause since its latest
-// Step. In these cases, the node only repeats its previous heartbeat with the old echo. That restarts the
-// peer's timeout, which is always safe, but does not renew a lease.
+// Long groups.
+
 Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   Liveness liveness;
-  const bool has_paused = now_ms >= alive_ms_ + options_.long_pause_ms();
-  const bool is_current = state_ == sent_state_ && !has_paused;
-  if (Primary* const primary = std::get_if<Primary>(&role_); primary != nullptr && is_current) {
+  Primary* const primary = std::get_if<Primary>(&role_);
+  if (primary != nullptr && heartbeats_.IsCurrent(now_ms)) {
     primary->in_sync_set.RenewLease(now_ms);
     liveness.lease_ends_ms = clearance().lease_ends_ms;
   }
-  if (now_ms < std::max(sent_ms_, kept_alive_ms_) + options_.heartbeat_ms()) return liveness;
-  kept_alive_ms_ = now_ms;
-  if (!has_paused) alive_ms_ = now_ms;
-  if (is_current) sent_ms_ = now_ms;
-  if (!sent_) return liveness;
-  Heartbeat& heartbeat = sent_->heartbeat;
-  heartbeat.sequence = ++sequence_;
-  heartbeat.is_busy = now_ms >= stepped_ms_ + options_.step_max_ms();
-  if (is_current) {
-    heartbeat.sent_ms = now_ms;
-    AddEcho(&heartbeat);
-  }
-  liveness.heartbeat = sent_;
+  liveness.heartbeat = heartbeats_.Repeat(now_ms);
   return liveness;
 }
 
@@ -1066,9 +993,9 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
   if (state_.is_stopping || (primary() != nullptr && primary()->resignation))
     return "a handover is in progress";
   if (primary() == nullptr || replicator_->members().count() == 1) return nullptr;
-  if (now_ms >= alive_ms_ + options_.long_pause_ms()) return "the node was paused";
+  if (heartbeats_.HasPaused(now_ms)) return "the node was paused";
   const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * detector_.timeout_ms();
-  if (!HasInSyncPeer() && (has_new_link || is_heartbeat_due_)) return "a member is returning";
+  if (!HasInSyncPeer() && (has_new_link || heartbeats_.is_requested())) return "a member is returning";
   const bool is_replica_stopping = HasInSyncPeer() && detector_.latest().state.is_stopping;
   const uint64_t lapsed_ms = now_ms - std::min(now_ms, clearance().lease_ends_ms);
   return is_replica_stopping || lapsed_ms >= options_.lease_ms() / 2 ? "a replica is stopping or silent"
@@ -1076,8 +1003,8 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
 }
 
 uint64_t Failover::NextTimeoutMs() const {
-  if (replicator_->members().count() == 1 && has_claim_ && !witness_) return UINT64_MAX;
-  return options_.heartbeat_ms() - std::min(options_.heartbeat_ms(), alive_ms_ - sent_ms_);
+  if (replicator_->members().count() == 1 && has_claim() && !witness_) return UINT64_MAX;
+  return heartbeats_.NextTimeoutMs();
 }
 
 }  // namespace lamppost::kv

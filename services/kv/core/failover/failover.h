@@ -27,6 +27,17 @@
 // While the node knows of a possible data loss (loss.h), it neither stands for election nor accepts a
 // replica.
 //
+// Failover owns the role. Each other fact has one owner, too:
+//
+// | fact                                           | owner                                        |
+// | whether the peer is reached, and its state     | FailureDetector                              |
+// | whether the replica is in the in-sync set      | InSyncSet, on the primary                    |
+// | whether this node is in the in-sync set        | Standing                                     |
+// | this node's pauses, and the leases it granted  | HeartbeatSender                              |
+// | the claim                                      | Witness, or Failover if there is no witness  |
+// | everything that heartbeats announce            | ElectionState                                |
+// | everything else that survives a restart        | LocalRecord                                  |
+//
 // RawNode runs this state machine once in each group. A client's command or call may run only if
 // Route::version has not changed since the node accepted the request. The request's Proposal must set
 // `is_undoable`.
@@ -47,9 +58,11 @@
 #include "services/kv/core/failover/failover_report.h"
 #include "services/kv/core/failover/failure_detector.h"
 #include "services/kv/core/failover/heartbeat.h"
+#include "services/kv/core/failover/heartbeat_sender.h"
 #include "services/kv/core/failover/in_sync_set.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
+#include "services/kv/core/failover/standing.h"
 #include "services/kv/core/failover/witness.h"
 #include "services/kv/core/replication/controls.h"
 
@@ -114,7 +127,7 @@ class Failover final : public FailoverInputs {
   void WriteTo(Output* output);
   // Return the heartbeat and the witness call to send, if any. Call them only after the state from WriteTo is
   // on stable storage.
-  std::optional<OutgoingHeartbeat> TakeHeartbeat();
+  std::optional<OutgoingHeartbeat> TakeHeartbeat() { return heartbeats_.Take(record_.accepted_parts); }
   std::optional<WitnessCall> TakeWitnessCall() { return witness_ ? witness_->TakeCall() : std::nullopt; }
   // Keeps the peer from timing out while a group takes long but makes progress. KeepAlive returns the
   // heartbeat that is due, if any. It changes no role, but may extend the lease. Call it at any time except
@@ -155,7 +168,7 @@ class Failover final : public FailoverInputs {
   const ElectionState& state() const { return state_; }
   // After Stop: whether the process may exit, because the peer no longer depends on it. That may never become
   // true, so the caller must limit its wait.
-  bool HasStopped() const { return has_stopped_; }
+  bool HasStopped() const;
 
  private:
   using Intent = Witness::Intent;
@@ -190,11 +203,10 @@ class Failover final : public FailoverInputs {
   };
 
   Failover(const FailoverOptions& options, const ReplicatorView* replicator, PairControl* control,
-           EpochRecord record);
+           const EpochRecord& stored);
 
-  void OpenWitness(std::string url);
+  void OpenWitness(std::string url, const EpochRecord& stored);
   void NoticePause(uint64_t now_ms);
-  bool HasFreshEcho(const Contact& contact) const;
   void UpdateInSync();
   void ConfigureReplicator();
   void UpdateLoss();
@@ -228,6 +240,9 @@ class Failover final : public FailoverInputs {
   void CompareWitnesses();
   Intent ChooseIntent() const;
   void AskWitness(Intent intent);
+  Claim claim() const { return witness_ ? witness_->claim() : timer_claim_; }
+  // True only on the primary, except within PursueClaim.
+  bool has_claim() const { return claim() == Claim::kHeld; }
   Authority authority() const;
   ExpiryDuty expiry_duty() const;
   bool DoesTimerGrantClaim() const;
@@ -244,6 +259,7 @@ class Failover final : public FailoverInputs {
   template <typename NewRole, typename... Arguments>
   void Become(Origin leader, Arguments... arguments);
   void BecomeWaiting(std::string why);
+  void StepDown(std::string why);
   void BecomePrimary(const std::string& why, Severity severity = Severity::kNote);
   void BeginEpoch(uint64_t number, const std::string& why, Severity severity = Severity::kNote);
   uint64_t NextNumber() const;
@@ -251,61 +267,39 @@ class Failover final : public FailoverInputs {
   const Primary* primary() const { return std::get_if<Primary>(&role_); }
   bool HasInSyncPeer() const;
   // Whether this node is the primary, and has a claim or an in-sync replica.
-  bool MayServe() const { return primary() != nullptr && (has_claim_ || HasInSyncPeer()); }
+  bool MayServe() const { return primary() != nullptr && (has_claim() || HasInSyncPeer()); }
   bool AwaitsRelease() const { return witness_ && witness_->AwaitsRelease(); }
   bool MustRefuse() const;
   void NoteMissedWrites();
   Freshness freshness() const;
   void UpdateRoute();
   void UpdateReport();
-  void AddEcho(Heartbeat* heartbeat);
 
   const FailoverOptions options_;
   const ReplicatorView* const replicator_;
   PairControl* const control_;
-  FailureDetector detector_;
-  FailoverReport report_;
-  std::optional<Witness> witness_;
-
   std::variant<Waiting, Candidate, Voter, Primary, Replica> role_;
   ElectionState state_;
-  EpochRecord record_;                        // The fields that duplicate state_ are updated only by WriteTo.
-  std::optional<EpochRecord> stored_record_;  // The latest record that this process has written.
-  Route route_;
-  std::string election_reason_ = "there was no primary";
+  LocalRecord record_;
+  Standing standing_;
+  FailureDetector detector_;
+  HeartbeatSender heartbeats_;
+  std::optional<Witness> witness_;
+  Claim timer_claim_ = Claim::kNone;  // The claim of a node without a witness; see DoesTimerGrantClaim.
+  Loss pending_loss_;           // The data loss that this node or its peer has detected; see UpdateLoss.
+  bool abandons_copy_ = false;  // Set by Force if the next Step must end the unfinished initial sync.
 
-  Intent intent_ = Intent::kWatch;
-  // True only while intent_ is kClaim and the node is the primary. A restart ends the claim.
-  bool has_claim_ = false;
-  // Whether this process is in the in-sync set, according to the latest epoch that it has seen. Also reset by
-  // any other evidence that the primary has dropped the node. UpdateInSync lists the further conditions for
-  // being in sync.
-  bool is_in_sync_set_ = false;
-  bool has_stopped_ = false;
-  bool abandons_copy_ = false;    // Set by Force if the next Step must end the unfinished initial sync.
-  bool has_begun_blank_ = false;  // See FailoverReport::Situation::has_begun_blank.
-  Loss pending_loss_;             // The data loss that this node or its peer has detected; see UpdateLoss.
-
-  uint64_t stepped_ms_ = 0;  // The time of the latest Step.
-  // The time of the latest Step, or of a later KeepAlive that did not follow a long pause.
-  uint64_t alive_ms_ = 0;
-  // When the process resumed after a long pause, such as a frozen host. Reset once the node knows that it is
-  // still in sync.
-  std::optional<uint64_t> woke_ms_;
   std::optional<uint64_t> new_link_ms_;
   std::optional<uint64_t> undo_began_ms_;
-  // The next three fields are running times (failure_detector.h).
+  // The next two fields are running times (failure_detector.h).
   uint64_t leaderless_since_ms_ = 0;
-  std::optional<uint64_t> lease_given_ms_;
   uint64_t served_ms_ = 0;  // When the node's clients last had a primary that may serve.
 
-  // The latest heartbeat sent. sent_state_ and sent_ms_ are also updated if there was no peer to send it to.
-  std::optional<OutgoingHeartbeat> sent_;
-  ElectionState sent_state_;
-  uint64_t sent_ms_ = 0;
-  uint64_t kept_alive_ms_ = 0;
-  uint64_t sequence_ = 0;
-  bool is_heartbeat_due_ = true;
+  // The outputs.
+  Route route_;
+  std::optional<EpochRecord> written_;  // The latest record that this process has written.
+  FailoverReport report_;
+  std::string election_reason_ = "there was no primary";
 };
 
 }  // namespace lamppost::kv

@@ -66,6 +66,16 @@ void FailoverReport::LogUndo(const absl::StatusOr<size_t>& keys) {
   }
 }
 
+// Suppose that two blank stores start serving while the witness does not answer. If the witness later reports
+// an earlier pair at the same addresses, the status must warn the operator that the data of that pair is
+// missing (WitnessStatus::knows_earlier_pair). has_begun_blank_ remembers such a start. Each node sets that
+// flag as early as the election: the primary's store stops being blank as soon as it serves, and the replica
+// could then no longer see that both stores were blank.
+void FailoverReport::NoteBlankStore(Role role, const Witness* witness, bool is_forced) {
+  has_begun_blank_ |= detector_.latest().state.is_store_blank && witness != nullptr && witness->has_failed();
+  has_begun_blank_ &= role != Role::kWaiting && !is_forced;
+}
+
 void FailoverReport::Update(const Situation& situation) {
   const ElectionState& state = situation.state;
   status_.primary = situation.has_primary ? state.leader.node_id : "";
@@ -98,7 +108,7 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   const std::string previous = std::move(status_.witness->problem);
   situation.witness->FillStatus(situation.has_in_sync_peer, &*status_.witness);
   status_.witness->vouches &= !situation.leaves_claims_to_peer;
-  if (situation.has_begun_blank && situation.witness->has_found_earlier_pair() &&
+  if (has_begun_blank_ && !situation.state.is_store_blank && situation.witness->has_found_earlier_pair() &&
       !std::exchange(status_.witness->knows_earlier_pair, true)) {
     Log("this pair started empty while the witness was unreachable, but the witness knows an earlier pair at "
         "these addresses; if you need the data of that pair, restore a backup",

@@ -38,9 +38,7 @@ class FailoverReport {
     // Without a witness: how long the node has had no primary while it waits for --failover-wait to pass.
     // Otherwise 0.
     uint64_t waits_for_timer_ms;
-    bool leaves_claims_to_peer = false;  // See EpochRecord::leaves_claims_to_peer.
-    // This process began to serve with two blank stores, without a forced failover.
-    bool has_begun_blank = false;
+    bool leaves_claims_to_peer = false;  // See LocalRecord::leaves_claims_to_peer.
     Freshness freshness = Freshness::kAsking;
   };
 
@@ -57,6 +55,8 @@ class FailoverReport {
   // Logs the start of a rollback. `keys` is the result of Undoer::Begin.
   void LogUndo(const absl::StatusOr<size_t>& keys);
 
+  // Reports a Step that began with a blank store. `witness` may be null.
+  void NoteBlankStore(Role role, const Witness* witness, bool is_forced);
   void Update(const Situation& situation);
   const FailoverStatus& status() const { return status_; }
   void WriteTo(Output* output);
@@ -74,6 +74,7 @@ class FailoverReport {
   std::vector<LogEvent> log_;
   uint64_t problem_since_ms_ = 0;  // The running time at which the witness's problem last changed.
   std::string logged_problem_;
+  bool has_begun_blank_ = false;  // See NoteBlankStore.
 };
 
 }  // namespace lamppost::kv

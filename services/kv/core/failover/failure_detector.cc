@@ -52,7 +52,7 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
     contact_.lease_ms = heartbeat.sent_ms;
   } else if (was_reached && heartbeat.sent_ms == contact_.latest.sent_ms &&
              heartbeat.state == contact_.state()) {
-    // The peer repeats its previous heartbeat while it stores a new state; see Failover::KeepAlive.
+    // The peer repeats its previous heartbeat while it stores a new state; see HeartbeatSender::Repeat.
     contact_.reached_ms = running_ms_;
   }
   contact_.index = *index;

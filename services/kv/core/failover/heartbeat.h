@@ -99,7 +99,7 @@ struct Heartbeat {
   uint64_t cluster_id = 0;  // See ClusterId::final_value.
   uint64_t boot_id = 0;
   uint64_t sequence = 0;  // Rises with each heartbeat of the process.
-  // By the sender's monotonic clock. Failover::KeepAlive can send the same value again.
+  // By the sender's monotonic clock. HeartbeatSender::Repeat can send the same value again.
   uint64_t sent_ms = 0;
   Echo heard = {};  // The latest heartbeat that the sender has received from the receiver.
   // The sent_ms of the receiver's latest heartbeat that restarted the sender's failure timeout, or 0. A
@@ -111,7 +111,7 @@ struct Heartbeat {
   // The receiver's writes that the sender has only from an unfinished catch-up; see
   // DataSet::PartiallySyncedOf.
   VersionVector partial_writes = {};
-  VersionVector accepted_parts = {};  // The sender's EpochRecord::accepted_parts.
+  VersionVector accepted_parts = {};  // The sender's LocalRecord::accepted_parts.
   bool is_busy = false;  // The sender is busy with a long group, so it answers no Syncs and changes no role.
   std::string receiver_address = {};  // The address at which the sender reaches the receiver.
   Dialect dialect = {};

@@ -23,7 +23,7 @@ namespace lamppost::kv {
 struct LossEvidence {
   const ReplicatorView& replicator;
   const ElectionState& state;
-  const EpochRecord& record;
+  const LocalRecord& record;
   const FailureDetector& detector;
   const Witness* witness;  // May be null.
 };

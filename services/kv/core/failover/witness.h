@@ -89,6 +89,9 @@ struct WitnessAnswer {
   std::optional<bool> is_registered = {};  // Unset: the call had no addresses.
 };
 
+// Whether a node may serve without its peer. A restart ends a claim.
+enum class Claim : uint8_t { kNone, kWanted, kHeld };
+
 // The client's state machine. It does no I/O: the host sends the calls from TakeCall, and passes their
 // answers to Receive.
 class Witness {
@@ -119,7 +122,9 @@ class Witness {
   // Sets WitnessCall::addresses for all later calls.
   void set_addresses(std::vector<std::string> addresses) { addresses_ = std::move(addresses); }
 
-  bool has_claim() const { return has_claim_; }
+  Claim claim() const {
+    return has_claim_ ? Claim::kHeld : intent_ == Intent::kClaim ? Claim::kWanted : Claim::kNone;
+  }
   const WitnessState& state() const { return own_; }
   bool has_failed() const { return !error_.empty(); }  // Whether the latest call has failed.
   // Returns the node ids in the record. Returns nullopt if the latest successful read began before this node
@@ -175,7 +180,7 @@ class Witness {
   bool is_forced_;
   std::vector<std::string> addresses_;
   Intent intent_ = Intent::kWatch;
-  bool has_claim_ = false;  // Only while intent_ is kClaim. A restart ends the claim.
+  bool has_claim_ = false;  // Only while intent_ is kClaim.
 
   ClaimResult claim_result_ = ClaimResult::kNone;  // Only for the status.
 
