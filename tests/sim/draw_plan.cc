@@ -98,6 +98,27 @@ void DrawPairStrikes(Plan* plan, Weather weather, Random* random) {
   }
 }
 
+// Most pairs reconnect at once, as the server does. Some also get hints about a running peer: at any time if
+// the faults overlap, and otherwise as a further fault. With a witness, the rates of the clocks differ by
+// almost the fifth that docs/reference/guarantees.md allows.
+void DrawCrashHints(Plan* plan, Weather weather, Random random) {
+  plan->probes = random.Percent(80) ? 1 : 0;
+  if (plan->HasWitness()) plan->clock_percent = random.Pick({100, 100, 90, 110});
+  for (uint64_t left = random.Pick({0, 0, 1, 3}); left > 0; --left) {
+    Strike strike = {.at_ms = random.Between(1600, plan->faults_end_ms),
+                     .fault = "false-hint",
+                     .node = random.Below(2),
+                     .for_ms = DrawDurationMs(*plan, &random),
+                     .amount = random.Below(1000)};
+    if (weather != Weather::kChaos) {
+      plan->strikes.push_back({plan->faults_end_ms, kSettle});
+      strike.at_ms = plan->faults_end_ms + 1;
+      plan->faults_end_ms += 100;
+    }
+    plan->strikes.push_back(std::move(strike));
+  }
+}
+
 // Lets some runs end with two releases that cannot work together.
 void DrawIncompatibility(Plan* plan, Random random) {
   if (!random.Percent(10)) return;
@@ -504,6 +525,7 @@ Plan DrawPlan(uint64_t seed) {
   }
   DrawPipelining(&plan, random.Fork('b'));
   AddKeysOfOldDisks(&plan);
+  if (plan.IsPair()) DrawCrashHints(&plan, weather, Random(plan.seed).Fork('i'));
   if (plan.IsPair() && weather != Weather::kChaos) DrawIncompatibility(&plan, random.Fork('v'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);

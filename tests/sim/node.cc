@@ -42,6 +42,7 @@ Node::Node(NodeIndex index, const Plan& plan, Random random, Environment environ
       disk_(std::make_unique<Disk>()),
       wall_skew_ms_(SkewOf(index, plan)),
       starts_hybrid_((plan.hybrid_nodes >> index) % 2 == 1),
+      time_percent_(index == 0 ? plan.clock_percent : 200 - plan.clock_percent),
       witness_url_(plan.HasWitness() ? Witness::kFirstUrl : "") {}
 
 uint64_t Node::NodeMs() const {
@@ -567,6 +568,7 @@ void Node::OnConnected(NodeIndex to, kv::LinkId id) {
   link.state = PeerLink::State::kUp;
   link.link = id;
   link.backoff_ms = 0;
+  link.is_probe = false;
   WhenRunning(Thread::kLinks, [this, peer, id] {
     Enqueue([this, peer, id] {
       links_[peer].announced = id;
@@ -584,6 +586,7 @@ void Node::OnNotConnected(NodeIndex to) {
   link.next_attempt_ms =
       env_.scheduler->now_ms() + link.backoff_ms / 2 + random_.Below(link.backoff_ms / 2 + 1);
   if (!port_) return;
+  if (std::exchange(link.is_probe, false)) HintCrash();
   WhenRunning(Thread::kLinks, [=, this] {
     Enqueue([=, this] { node_->exchange()->LinkDown(*peer, "there is no connection"); });
   });
@@ -600,6 +603,10 @@ void Node::OnLinkDown(NodeIndex to, kv::LinkId id) {
     link.state = PeerLink::State::kNone;
     link.next_attempt_ms = env_.scheduler->now_ms() + kBackoffMinMs / 2;
     Enqueue([this, peer] { node_->exchange()->LinkDown(peer, "the connection is lost"); });
+    if (plan_.probes == 0 || stopping_) return;
+    link.state = PeerLink::State::kConnecting;
+    link.is_probe = true;
+    env_.network->Connect(index_, NodeOf(peer));
   });
 }
 

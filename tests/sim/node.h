@@ -152,6 +152,7 @@ class Node : public Endpoint {
   // The write of the next batch takes this time, in which it either works or waits for the disk.
   void ProlongNextCommit(uint64_t for_ms, bool is_stuck) { long_commit_ = {for_ms, is_stuck}; }
   void HandOver();
+  void HintCrash();
   // The operator gives up if the node does not take the command while `is_wanted` holds.
   void Force(std::function<bool()> is_wanted, Action on_forced);
   // For the next start. Empty: none.
@@ -217,6 +218,7 @@ class Node : public Endpoint {
     kv::LinkId announced = 0;
     uint64_t next_attempt_ms = 0;
     uint64_t backoff_ms = 0;
+    bool is_probe = false;            // In kConnecting: the attempt follows a broken link at once.
     uint64_t reconnect_requests = 0;  // Of the peer when the link was requested.
   };
 
@@ -294,7 +296,7 @@ class Node : public Endpoint {
   int64_t wall_jumps_ms_ = 0;
   uint64_t highest_wall_ms_ = 0;  // Before the latest jump.
   bool starts_hybrid_;
-  uint64_t time_percent_ = 100;
+  uint64_t time_percent_;
   uint64_t time_changed_us_ = 0;  // When the speed last changed.
   uint64_t slow_commit_us_ = 0;
   uint64_t slow_fsync_us_ = 0;

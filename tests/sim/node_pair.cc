@@ -30,6 +30,15 @@ void Node::HandOver() {
   ToFailover([this] { node_->failover_inputs()->HandOver(NodeId(peer()->index())).IgnoreError(); });
 }
 
+void Node::HintCrash() {
+  ToFailover([this] {
+    env_.observer->OnNote(absl::StrCat(NodeId(index_), " gets a crash hint"));
+    ++env_.tally
+          ->other[peer()->IsUp() ? "crash hints about a running peer" : "crash hints about a stopped peer"];
+    node_->HintCrash();
+  });
+}
+
 void Node::Force(std::function<bool()> is_wanted, Action on_forced) {
   ToFailover([=, this] {
     if (!is_wanted() || !node_->failover_inputs()->Force().ok()) return;

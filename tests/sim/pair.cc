@@ -263,10 +263,22 @@ void Pair::CheckVouching(NodeIndex node) {
   const std::optional<kv::WitnessStatus>& status = nodes_[node]->failover().status().witness;
   const bool has_vouched = std::exchange(vouches_[node], status && status->vouches);
   if (has_vouched || !vouches_[node] || facts().Excused("lost-disk", has_lost_disk_)) return;
+  CheckLeaseOf(*nodes_[node]->peer());
   findings_->Compared("vouch", 1);
   if (const Write* const write = facts().FindAcknowledged(nodes_[node]->committed_writes()))
     findings_->Violated("vouch", absl::StrCat(NodeId(node), " says that nothing is lost, but lacks ",
                                               ToString(write->timestamp)));
+}
+
+// The node's peer has just got a claim. A client would notice an overlap only if it read at the right moment.
+void Pair::CheckLeaseOf(const Node& node) {
+  if (!node.IsUp() || !facts().KeepsPromises()) return;
+  findings_->Compared("lease", 1);
+  const uint64_t ends_ms = node.failover().clearance().lease_ends_ms;
+  if (ends_ms != UINT64_MAX && node.NodeMs() < ends_ms) {
+    findings_->Violated("lease", absl::StrCat(NodeId(node.index()), " has a lease for another ",
+                                              ends_ms - node.NodeMs(), " ms, but its peer has a claim"));
+  }
 }
 
 // A witness that does not answer is no reason.

@@ -8,6 +8,7 @@
 // | serves | (7), also with a cut, a slow link, or a slow or full disk: a new client gets a write done      |
 // | steady | (8): neither a node's return nor a fault of the replica disturbs the primary                   |
 // | asks   | the pair waits for an operator after the loss of all named disks, and never without a loss     |
+// | lease  | the witness grants a node no claim while its peer may still reply under a lease                |
 // | vouch  | a node that says that nothing is lost has every acknowledged write, and is the only primary    |
 //
 // The promise to act as one store ends for the rest of the run if the plan has the cause of one of the first
@@ -103,6 +104,7 @@ class Pair : public Observer {
   void NoteDiskLoss(NodeIndex node);
   void FollowLateRelease();
   void CheckVouching(NodeIndex node);
+  void CheckLeaseOf(const Node& node);
   bool AsksForForce(const Node& node) const;
 
   World* const world_;

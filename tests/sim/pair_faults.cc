@@ -387,6 +387,23 @@ void CutOneWayOfPair(const Scene& scene) {
   scene.CutWay(scene.victim->index(), scene.other->index(), scene.for_ms);
 }
 
+// The victim gets a hint about a running peer. Without a witness, the victim must ignore it. With one, the
+// nodes may also be partitioned for a while, of which the peer notices nothing before its timeout.
+void HintFalsely(const Scene& scene) {
+  if (!scene.plan.HasWitness()) {
+    scene.pair->ExpectSteadyRoutes();
+  } else if (scene.IsVariant(70)) {
+    const uint64_t cut_ms = scene.plan.timeout_max_ms / 2 + scene.for_ms;
+    scene.CutWay(scene.other->index(), scene.victim->index(), cut_ms);
+    if (scene.IsVariant(50)) scene.CutWay(scene.victim->index(), scene.other->index(), cut_ms);
+    scene.pair->Hurry(0, scene.plan.timeout_max_ms * 3 / 4);
+  }
+  scene.pair->ExpectAnyService(scene.plan.FailOverMs());
+  const uint64_t within_us = scene.random->Pick<uint64_t>({1, 2 * scene.plan.latency_max_us, 200'000});
+  scene.pair->LastsFor(within_us / 1000 + scene.plan.timeout_max_ms);
+  scene.world->scheduler()->After(scene.random->Below(within_us), [=] { scene.victim->HintCrash(); });
+}
+
 // ---- The witness
 
 // Clients notice nothing, and a hand-over still works.
@@ -661,6 +678,7 @@ const std::vector<PairFault>& PairFaults() {
       {"wall-jump", 2, kChaos, AsInCluster, Shape::kPair},
       {"skip-release", 0, kMild, Always<SkipRelease>},
       {"unknown-role", 0, kMild, Always<SendUnknownRole>},
+      {"false-hint", 0, kMild, Always<HintFalsely>},
       {"stop-witness", 5, kMild, Always<StopWitness>, kWitness},
       {"cut-witness", 4, kMild, Always<CutWitness>, kWitness},
       {"lose-for-good", 2, kDisks, LoseForGood, kWitness},

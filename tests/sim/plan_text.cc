@@ -54,6 +54,8 @@ constexpr NumberSetting kPairNumbers[] = {
     {"timeout_min_ms", &Plan::timeout_min_ms},
     {"timeout_max_ms", &Plan::timeout_max_ms},
     {"wait_ms", &Plan::wait_ms},
+    {"probes", &Plan::probes},
+    {"clock_percent", &Plan::clock_percent},
     {"share_ms", &Plan::share_ms},
     {"eviction_policy", &Plan::eviction_policy},
     {"live_bytes_max", &Plan::live_bytes_max},

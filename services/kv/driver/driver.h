@@ -223,6 +223,8 @@ class Driver {
   void EndCommand() { stand_in_->Uncover(); }
   // Reports that some node has opened a link to this one.
   void NoteNewLink();
+  // Calls Outbox::Poll in the current group instead of at the next tick. Call it only from a Task.
+  void PollInThisGroup() { next_poll_ms_ = 0; }
 
   // Reports that the store is damaged.
   void ReportDamage();

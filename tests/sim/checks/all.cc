@@ -96,7 +96,7 @@ std::vector<std::string> CheckNames() {
           "conditions", "hybrid",   "readiness",    "elements", "batches", "outputs",  "oracle",   "stable",
           "floors",     "causes",   "linearizable", "durable",  "whole",   "complete", "undo",     "sweep",
           "once",       "evicts",   "repair",       "share",    "serves",  "steady",   "asks",     "absent",
-          "versions",   "sessions", "vouch"};
+          "versions",   "sessions", "vouch",        "lease"};
 }
 
 }  // namespace lamppost::sim

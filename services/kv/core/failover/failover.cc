@@ -134,6 +134,12 @@ void Failover::Receive(Heartbeat heartbeat) {
   if (primary() == nullptr && detector_.latest().state.claims > state_.claims) standing_.Leave();
 }
 
+// Without a witness, acting on a false hint would cause a split brain. With a witness that does not protect
+// the pair, the claim would probably fail, so the node would only stop serving sooner.
+void Failover::HintCrash(uint64_t now_ms) {
+  if (witness_ && witness_->Protects(HasInSyncPeer())) detector_.HintCrash(now_ms);
+}
+
 void Failover::Drained(uint64_t route_version) {
   Primary* const primary = std::get_if<Primary>(&role_);
   if (primary != nullptr && primary->resignation && route_version == route_.version)
@@ -641,15 +647,29 @@ Failover::Intent Failover::ChooseIntent() const {
   if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
     return Intent::kWatch;
   const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
-  const std::optional<uint64_t>& lease_given_ms = heartbeats_.lease_given_ms();
-  if (lease_given_ms && now_ms < *lease_given_ms + timeout_ms + options_.head_start_ms())
-    return Intent::kWatch;
+  if (MayLeaseBeValid(timeout_ms)) return Intent::kWatch;
   // A new primary can wait for the duration of a lease before it tries to get a claim. The replica waits
   // longer, so that the primary gets the claim first.
   const uint64_t patience_ms = timeout_ms / 2 + options_.head_start_ms();
   if (const Replica* const replica = std::get_if<Replica>(&role_))
     return claim_unless(record_.is_forced || now_ms < replica->since_ms + patience_ms);
   return claim_unless(detector_.peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
+}
+
+// Whether the peer may still be replying to clients under a lease from this node. `timeout_ms` is at least
+// the timeout of the primary that got the lease.
+//
+// After a crash hint, the node waits only a little longer than the lease lasts. This is safe even if the
+// primary is running:
+// 1. A lease begins when the primary sends a heartbeat, and so before that heartbeat arrives here.
+// 2. Every heartbeat that this node has echoed arrived before the hint. A later one would have withdrawn it.
+// 3. The wait is measured by the monotonic clock. Running time can make a wait begin one step too early, for
+//    which only the longer wait has a margin.
+bool Failover::MayLeaseBeValid(uint64_t timeout_ms) const {
+  const std::optional<uint64_t>& hint_ms = detector_.crash_hint_ms();
+  if (hint_ms && detector_.now_ms() >= *hint_ms + FailoverOptions::HintWaitMs(timeout_ms)) return false;
+  const std::optional<uint64_t>& given_ms = heartbeats_.lease_given_ms();
+  return given_ms && detector_.running_ms() < *given_ms + timeout_ms + options_.head_start_ms();
 }
 
 // Runs one step of the witness client. Once the witness has granted a claim, the peer cannot get one, so a

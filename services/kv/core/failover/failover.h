@@ -114,6 +114,10 @@ class Failover final : public FailoverInputs {
   void Stop() override { state_.is_stopping = true; }
   // Reports that another node has opened a connection to this node. That node may be the returning peer.
   void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
+  // Reports a crash hint (failure_detector.h): the connection to the peer has broken, and an immediate
+  // attempt to open a new one has failed. `now_ms` must be read after all earlier calls of Receive. A false
+  // hint is safe.
+  void HintCrash(uint64_t now_ms);
   // Reports that this node has merged writes from `lamppost rescue` in this group. The replica is missing
   // these writes, so it has to get in sync again.
   void NoteRescue() {
@@ -239,6 +243,7 @@ class Failover final : public FailoverInputs {
   void PursueClaim();
   void CompareWitnesses();
   Intent ChooseIntent() const;
+  bool MayLeaseBeValid(uint64_t timeout_ms) const;
   void AskWitness(Intent intent);
   Claim claim() const { return witness_ ? witness_->claim() : timer_claim_; }
   // True only on the primary, except within PursueClaim.

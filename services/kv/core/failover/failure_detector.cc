@@ -42,6 +42,7 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
     is_reached_ = false;
   }
   if (heartbeat.sequence <= contact_.latest.sequence) return false;
+  contact_.crash_hint_ms.reset();
   const bool was_reached = contact_.reached_ms.has_value();
   if (heartbeat.heard.boot_id != replicator_.options().boot_id) {
     heartbeat.heard = {};
@@ -60,6 +61,11 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
   return is_new || (!was_reached && contact_.reached_ms);
 }
 
+void FailureDetector::HintCrash(uint64_t now_ms) {
+  contact_.crash_hint_ms = now_ms;
+  busy_ms_.reset();
+}
+
 void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   const uint64_t step_ms = now_ms - std::min(now_ms, updated_ms_.value_or(now_ms));
   running_ms_ += std::min(step_ms, options_.step_max_ms());
@@ -70,8 +76,8 @@ void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   const uint64_t boot_id = is_member ? replicator_.peers()[contact_.index].report().boot_id : 0;
   const bool has_ended = !is_member || (boot_id != 0 && boot_id != contact_.latest.boot_id) ||
                          replicator_.peers()[contact_.index].IsIncompatible(contact_.latest.boot_id);
-  is_reached_ =
-      contact_.reached_ms && !has_ended && running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
+  is_reached_ = contact_.reached_ms && !has_ended && !contact_.crash_hint_ms &&
+                running_ms_ - *contact_.reached_ms < timeout_ms_ + grace_ms;
   if (!is_reached_) contact_.reached_ms.reset();
   reached_ms_ = contact_.reached_ms.value_or(reached_ms_);
   if (AreHeartbeatsSuspended()) suspended_ms_ = running_ms_;
@@ -84,6 +90,12 @@ void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {
   const bool has_answers = absl::c_any_of(replicator_.peers(), is_answering);
   answering_since_ms_ =
       has_answers ? std::make_optional(answering_since_ms_.value_or(running_ms_)) : std::nullopt;
+}
+
+const char* FailureDetector::WhyUnreached() const {
+  if (HearsIncompatiblePeer()) return "runs an incompatible release";
+  return contact_.crash_hint_ms ? "has closed its connection, and refuses a new one"
+                                : "is not responding or has restarted";
 }
 
 uint64_t FailureDetector::CounterAt(const Contact& contact, const Origin& origin) const {

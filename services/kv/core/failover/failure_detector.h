@@ -7,6 +7,10 @@
 // - A node suspends its heartbeats while it rolls back writes or is not a member. Timeouts start again
 //   afterwards.
 //
+// A *crash hint* makes the peer unreached at once, without a timeout: the connection to the peer has broken,
+// and a new one has failed. A hint proves nothing, because a proxy or firewall can do the same to a running
+// peer. The next heartbeat of the peer withdraws the hint.
+//
 // A peer process that runs an incompatible release (peer.h) is never reached. It gets no new echo, and its
 // votes, leases and confirmations do not count. But this node still *hears* its messages, and so knows that
 // it is running.
@@ -35,6 +39,8 @@ struct Contact {
   std::optional<uint64_t> reached_ms;
   // The sent_ms of the peer's latest heartbeat that had a newer echo than the previous one.
   uint64_t lease_ms = 0;
+  // The monotonic time of a crash hint. Unset if there was none since the latest heartbeat.
+  std::optional<uint64_t> crash_hint_ms;
   bool is_new = true;  // No Update has seen this process yet, so this node does not echo its heartbeats yet.
 
   const Origin& origin() const { return latest.sender; }
@@ -55,6 +61,8 @@ class FailureDetector {
   // Returns and forgets the latest heartbeat that this node could not read because the sender's release is
   // incompatible.
   std::optional<Heartbeat> TakeUnreadable() { return std::exchange(unreadable_, std::nullopt); }
+  // Records a crash hint. `now_ms` must be read after all earlier calls of Receive.
+  void HintCrash(uint64_t now_ms);
   // Advances the running time, and decides whether the peer is reached. Call it after Receive and before the
   // accessors below. `grace_ms` is added to the timeout.
   void Update(uint64_t now_ms, uint64_t grace_ms);
@@ -68,6 +76,7 @@ class FailureDetector {
   const Contact* peer() const { return is_reached_ ? &contact_ : nullptr; }
   // The peer's latest heartbeat, even if its process has exited. Empty until the first one arrives.
   const Heartbeat& latest() const { return contact_.latest; }
+  const std::optional<uint64_t>& crash_hint_ms() const { return contact_.crash_hint_ms; }
   // Whether the peer has reported within the timeout that it is busy with a long group. The peer does not
   // have to be reached.
   bool IsPeerBusy() const { return IsRecent(busy_ms_); }
@@ -75,9 +84,7 @@ class FailureDetector {
   bool HearsIncompatiblePeer() const { return IsRecent(incompatible_ms_); }
   // For the log: why the peer is no longer reached. The text continues a sentence that begins with the peer's
   // node id.
-  const char* WhyUnreached() const {
-    return HearsIncompatiblePeer() ? "runs an incompatible release" : "is not responding or has restarted";
-  }
+  const char* WhyUnreached() const;
   // Whether this node's heartbeats are suspended (see the top of this file), or were within the timeout.
   bool WereHeartbeatsSuspended() const { return AreHeartbeatsSuspended() || IsRecent(suspended_ms_); }
   // Whether the peer has begun to answer Syncs within the timeout, so that a heartbeat may be on its way.

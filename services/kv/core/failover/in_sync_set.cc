@@ -190,14 +190,16 @@ void InSyncSet::Join(uint64_t confirmed) {
   follower_.progress_ms = follower_.followed_ms = detector_.running_ms();
 }
 
+// A drop after a crash hint has not made the clients wait, so it does not delay the replica's return.
 void InSyncSet::Drop() {
+  follower_.state = State::kOut;
+  follower_.lag = LagMeter();
+  if (detector_.crash_hint_ms()) return;
   const uint64_t now_ms = detector_.running_ms();
   std::optional<uint64_t>& delay_ms = follower_.delay_ms;
   const bool is_repeated = delay_ms && now_ms < follower_.dropped_ms + *delay_ms + kRejoinDelayMaxMs;
   delay_ms = is_repeated ? std::clamp(2 * *delay_ms, kRejoinDelayMinMs, kRejoinDelayMaxMs) : 0;
   follower_.dropped_ms = now_ms;
-  follower_.state = State::kOut;
-  follower_.lag = LagMeter();
 }
 
 // Whether the Throttle currently holds back replies, so that a lagging replica can catch up. The throttle

@@ -6,6 +6,8 @@
 // | add        | kJoining | kInSync  | has all writes from before it joined, and its catch-up has ended   |
 // | drop       | any      | kOut     | stops, restarts, or gives no lease or confirmation for the timeout |
 //
+// A crash hint (failure_detector.h) counts as a stop.
+//
 // The primary also drops its replica after merging writes from `lamppost rescue`. A replica confirms only
 // writes whose origin is the primary, and rescued writes have other origins. Without the drop, the replica
 // could take over with later writes but without the rescued ones.

@@ -47,6 +47,12 @@ struct FailoverOptions {
   // How much longer than the timeout a replica waits before it tries to get a claim. So if a network
   // partition separates the nodes but both reach the witness, the primary gets the claim.
   constexpr uint64_t head_start_ms() const { return std::min(timeout_ms / 4, 5 * kHeartbeatMaxMs); }
+  // How long a replica waits after a crash hint (failure_detector.h) before it tries to get a claim from a
+  // primary with the timeout `timeout_ms`. The primary's lease has then ended, unless its monotonic clock is
+  // slower than the replica's by a fifth or more.
+  static constexpr uint64_t HintWaitMs(uint64_t timeout_ms) {
+    return FailoverOptions{.timeout_ms = timeout_ms}.lease_ms() * 5 / 4;
+  }
   // How long a read from the witness may take before the witness is treated as unreachable.
   constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
   // How long a write to the witness may take. A write gets more time than a read, because giving up early

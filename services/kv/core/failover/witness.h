@@ -146,6 +146,8 @@ class Witness {
   // Whether the record names only kRestoredPair, which means that a restore from a backup has replaced this
   // pair.
   bool IsPairReplaced() const;
+  // Whether automatic failover is ready: both nodes use this witness, and its record names both.
+  bool Protects(bool are_both_in_sync) const { return WhyUnprotected(are_both_in_sync).empty(); }
   // For operators: why the witness grants this node no claim. Empty if the record allows a claim.
   std::string WhyNoClaim() const;
   void FillStatus(bool are_both_in_sync, WitnessStatus* status) const;

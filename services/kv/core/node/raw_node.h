@@ -174,6 +174,7 @@ class RawNode {
   // a pair.
   FailoverInputs* failover_inputs() { return failover_.get(); }
   void NoteNewLink() { failover_->NoteNewLink(NowMs()); }
+  void HintCrash() { failover_->HintCrash(NowMs()); }
 
   // The following functions may be called at any time.
   // The node's Lamport clock, which is thread-safe. Before Propose, the host must call LamportClock::Observe

@@ -62,9 +62,12 @@ std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std:
 // the driver has something to send. So the hold lasts until a read has failed and no write is in progress.
 class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
-  OutboundStream(PeerIndex peer, const std::string& address, PeerCheck check, NodeContext* node_context,
-                 StreamCount* streams)
+  enum class Kind { kOrdinary, kProbe };  // See PeerLink.
+
+  OutboundStream(PeerIndex peer, Kind kind, const std::string& address, PeerCheck check,
+                 NodeContext* node_context, StreamCount* streams)
       : peer_(peer),
+        kind_(kind),
         check_(check),
         node_context_(node_context),
         streams_(streams),
@@ -98,7 +101,12 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   bool connected() const { return connected_; }
   bool ended() const { return ended_; }
   // Whether it has ended because one node rejects the certificate of the other.
-  bool was_denied() const { return was_denied_; }
+  bool was_denied() const {
+    return end_code_ == absl::StatusCode::kUnauthenticated ||
+           end_code_ == absl::StatusCode::kPermissionDenied;
+  }
+  // Whether it has ended because its connection broke or could not be opened.
+  bool has_lost_peer() const { return end_code_ == absl::StatusCode::kUnavailable; }
 
   void OnReadInitialMetadataDone(bool ok) override {
     if (!ok) return;
@@ -146,8 +154,16 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     const absl::Status why = abort_reason_.ok() ? FromGrpcStatus(status) : abort_reason_;
     node_context_->driver()->Post([this, self = self_, why](RawNode* node) {
       ended_ = true;
-      was_denied_ = absl::IsUnauthenticated(why) || absl::IsPermissionDenied(why);
+      end_code_ = why.code();
       node->exchange()->LinkDown(peer_, why.ok() ? "the peer closed the link" : std::string(why.message()));
+      if (!has_lost_peer()) return;
+      Driver* const driver = node_context_->driver();
+      if (connected_) {
+        driver->PollInThisGroup();
+      } else if (kind_ == Kind::kProbe) {
+        // The hint queues behind the heartbeats that have already arrived, which would otherwise withdraw it.
+        driver->PostToFailover([](RawNode* node) { node->HintCrash(); }).IgnoreError();
+      }
     });
     StreamCount* const streams = streams_;
     self_.reset();  // May delete this object.
@@ -237,6 +253,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   }
 
   const PeerIndex peer_;
+  const Kind kind_;
   const PeerCheck check_;
   NodeContext* const node_context_;
   StreamCount* const streams_;
@@ -247,8 +264,8 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   std::optional<security::Identity> certified_;  // The identity in the peer's certificate, once it was read.
   absl::Status abort_reason_;                    // OK unless this node has cancelled the call.
   std::shared_ptr<OutboundStream> self_;
-  grpc::ByteBuffer response_;  // The message of the read in progress.
-  bool was_denied_ = false;    // Driver thread only.
+  grpc::ByteBuffer response_;                          // The message of the read in progress.
+  absl::StatusCode end_code_ = absl::StatusCode::kOk;  // Driver thread only.
   std::atomic<bool> connected_{false};
   std::atomic<bool> ended_{false};
 
@@ -343,16 +360,22 @@ void PeerLink::Poll(uint64_t now_ms) {
     absl::MutexLock lock(&mutex_);
     if (shutdown_ || !resolver_.targets().ok()) return;
     if (stream_ && !stream_->ended()) return;
-    if (stream_) {
-      BackOff(stream_->connected(), now_ms);
-      // Only a new connection presents renewed certificates.
-      if (stream_->was_denied()) stub_.reset();
-      stream_.reset();
+    auto kind = OutboundStream::Kind::kOrdinary;
+    if (const std::shared_ptr<OutboundStream> ended = std::exchange(stream_, nullptr)) {
+      const bool has_broken = ended->connected() && ended->has_lost_peer();
+      if (has_broken && node_context_->driver()->has_failover() && now_ms >= next_probe_ms_) {
+        kind = OutboundStream::Kind::kProbe;
+        next_probe_ms_ = now_ms + kBackoffMinMs;
+      } else {
+        BackOff(ended->connected(), now_ms);
+      }
+      // A probe needs a new connection, and only a new connection presents renewed certificates.
+      if (kind == OutboundStream::Kind::kProbe || ended->was_denied()) stub_.reset();
     }
     if (now_ms < next_attempt_ms_) return;
     const PeerCheck check = credentials_ == nullptr ? PeerCheck::kNone : PeerCheck::kCertified;
     new_stream = stream_ =
-        std::make_shared<OutboundStream>(peer_, address_text_, check, node_context_, streams_);
+        std::make_shared<OutboundStream>(peer_, kind, address_text_, check, node_context_, streams_);
   }
   if (target_.empty()) UseTarget(resolver_.targets()->front());
   if (stub_ == nullptr) {

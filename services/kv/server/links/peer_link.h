@@ -39,6 +39,10 @@ enum class PeerCheck {
 // The link to one peer. If the peer is given by name, the link moves when the name gets another address,
 // whatever answers at the old one. Heartbeats go to the same address.
 //
+// In a pair, a stream whose connection breaks is followed at once by a *probe*: a stream on a new connection.
+// If the probe cannot connect, the peer has probably crashed, and the link tells the node
+// (Failover::HintCrash).
+//
 // Driver thread only, except for Shutdown, which must not run at the same time as another function.
 class PeerLink {
  public:
@@ -110,6 +114,7 @@ class PeerLink {
   std::shared_ptr<OutboundStream> stream_ ABSL_GUARDED_BY(mutex_);
 
   uint64_t next_attempt_ms_ = 0;
+  uint64_t next_probe_ms_ = 0;  // Limits the rate of probes, in case the peer closes each new connection.
   uint64_t backoff_ms_ = kBackoffMinMs;
   uint64_t jitter_ = 0;
 };
