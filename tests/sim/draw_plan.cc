@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "services/kv/core/failover/options.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/pair_faults.h"
 #include "tests/sim/random.h"
@@ -43,7 +44,12 @@ Weather DrawPair(Plan* plan, Random* random) {
   if (random->Percent(40)) {
     plan->timeout_min_ms = random->Pick({1000, 1000, 2000});
     plan->timeout_max_ms = random->Pick({3000, 6000});
+  } else if (plan->HasWitness()) {
+    // A node of release 1.0 has the longer default.
+    plan->timeout_min_ms = kv::FailoverOptions::ForWitness().timeout_ms;
+    if (Random(plan->seed).Fork('o').Percent(70)) plan->timeout_max_ms = plan->timeout_min_ms;
   }
+  if (plan->HasWitness()) plan->patience_min_ms = kv::FailoverOptions::ForWitness().patience_min_ms;
   if (random->Percent(35)) plan->undo_group_bytes = random->Pick({1, 3000});
   plan->undo_stalls = random->Below(2);
   plan->undo_crashes = 1;

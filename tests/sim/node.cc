@@ -138,6 +138,7 @@ absl::Status Node::Start() {
   std::optional<kv::FailoverOptions> failover;
   if (plan_.IsPair())
     failover = {.timeout_ms = random_.Pick({plan_.timeout_min_ms, plan_.timeout_max_ms}),
+                .patience_min_ms = plan_.patience_min_ms,
                 .wait_ms = plan_.wait_ms};
   auto node = kv::RawNode::Open(MakeOptions(), disk_.get(), failover, witness_url_);
   if (!node.ok()) return node.status();

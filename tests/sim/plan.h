@@ -210,7 +210,8 @@ struct Plan {
   // Only for a pair.
   uint64_t timeout_min_ms = 2000;  // Each start of a node takes one of these two as its fail-over timeout.
   uint64_t timeout_max_ms = 2000;
-  uint64_t wait_ms = 30000;  // As in FailoverOptions.
+  uint64_t patience_min_ms = 0;  // As in FailoverOptions.
+  uint64_t wait_ms = 30000;      // As in FailoverOptions.
   uint64_t probes =
       0;  // 1: a node whose link breaks reconnects at once, and takes a failure as a crash hint.
   // A's monotonic clock runs at this percentage of the true rate, and B's is off by as much in the other

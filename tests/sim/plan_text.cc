@@ -53,6 +53,7 @@ constexpr NumberSetting kNumbers[] = {
 constexpr NumberSetting kPairNumbers[] = {
     {"timeout_min_ms", &Plan::timeout_min_ms},
     {"timeout_max_ms", &Plan::timeout_max_ms},
+    {"patience_min_ms", &Plan::patience_min_ms},
     {"wait_ms", &Plan::wait_ms},
     {"probes", &Plan::probes},
     {"clock_percent", &Plan::clock_percent},

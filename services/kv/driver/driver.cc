@@ -678,9 +678,9 @@ const char* Driver::ContinueCommand(uint64_t memory_bytes) {
 void Driver::NoteResponsiveness() {
   const uint64_t now_ms = MonotonicMs();
   const Failover* const failover = node_->failover();
-  const uint64_t timeout_ms = failover == nullptr ? 0 : failover->options().timeout_ms;
+  const uint64_t patience_ms = failover == nullptr ? 0 : failover->options().patience_ms();
   if (route_.Serves(now_ms) && !HasDiskStalled())
-    responsive_until_ms_ = now_ms + std::max(timeout_ms, 2 * QuietTickMs());
+    responsive_until_ms_ = now_ms + std::max(patience_ms, 2 * QuietTickMs());
   if (failover != nullptr && failover->route().kind == Route::Kind::kRefuse) responsive_until_ms_ = 0;
   if (failover != nullptr) {
     SendConfirmedAnswers();

@@ -99,7 +99,8 @@ void DeclarePair(CLI::App* app, Flags* flags) {
       "Run as a witness for pairs: store only the records that decide their failovers, and reject clients");
   app->add_option("--failover-timeout", flags->failover_timeout,
                   "Fail over from a primary, or drop a replica, that has not responded for this long, from "
-                  "1s to 30s; if the nodes have different values, the longer one applies; if not given, 2s")
+                  "1s to 30s; if the nodes have different values, the longer one applies; if not given, 1s "
+                  "with --witness, and 2s without")
       ->type_name("DURATION");
   app->add_option(
          "--failover-wait", flags->failover_wait,
@@ -448,7 +449,7 @@ absl::Status TakePair(const Flags& flags, Settings* settings) {
     if (flags.failover_timeout.empty() && flags.failover_wait.empty()) return absl::OkStatus();
     return UsageError("--failover-timeout and --failover-wait require --pair");
   }
-  FailoverOptions options;
+  FailoverOptions options = flags.witness.empty() ? FailoverOptions() : FailoverOptions::ForWitness();
   options.awaits_first_sync = flags.await_first_sync;
   if (!flags.failover_timeout.empty()) {
     const absl::StatusOr<uint64_t> timeout_ms = ParseFailoverTimeoutMs(flags.failover_timeout);

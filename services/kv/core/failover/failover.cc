@@ -556,7 +556,7 @@ void Failover::ContinueResignation(Primary* primary) {
   }
   const Contact* const peer = detector_.peer();
   const bool has_successor = !resignation.successor.empty();
-  if (has_successor && (peer == nullptr || elapsed_ms > 5 * detector_.timeout_ms())) {
+  if (has_successor && (peer == nullptr || elapsed_ms > 5 * detector_.patience_ms())) {
     report_.Say(
         absl::StrCat("handover cancelled: ", resignation.successor, " has not received this node's writes"));
     primary->resignation.reset();
@@ -646,13 +646,16 @@ Failover::Intent Failover::ChooseIntent() const {
     return Intent::kWatch;
   if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
     return Intent::kWatch;
-  const uint64_t timeout_ms = std::max(detector_.timeout_ms(), record_.primary_timeout_ms);
+  // A peer that is reached may only be waiting for its disk before it asks for the claim.
+  const uint64_t timeout_ms =
+      std::max(record_.primary_timeout_ms,
+               detector_.peer() != nullptr ? detector_.patience_ms() : detector_.timeout_ms());
   if (MayLeaseBeValid(timeout_ms)) return Intent::kWatch;
   // A new primary can wait for the duration of a lease before it tries to get a claim. The replica waits
   // longer, so that the primary gets the claim first.
-  const uint64_t patience_ms = timeout_ms / 2 + options_.head_start_ms();
+  const uint64_t delay_ms = timeout_ms / 2 + options_.head_start_ms();
   if (const Replica* const replica = std::get_if<Replica>(&role_))
-    return claim_unless(record_.is_forced || now_ms < replica->since_ms + patience_ms);
+    return claim_unless(record_.is_forced || now_ms < replica->since_ms + delay_ms);
   return claim_unless(detector_.peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
 }
 
@@ -1014,7 +1017,7 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
     return "a handover is in progress";
   if (primary() == nullptr || replicator_->members().count() == 1) return nullptr;
   if (heartbeats_.HasPaused(now_ms)) return "the node was paused";
-  const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * detector_.timeout_ms();
+  const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * detector_.patience_ms();
   if (!HasInSyncPeer() && (has_new_link || heartbeats_.is_requested())) return "a member is returning";
   const bool is_replica_stopping = HasInSyncPeer() && detector_.latest().state.is_stopping;
   const uint64_t lapsed_ms = now_ms - std::min(now_ms, clearance().lease_ends_ms);

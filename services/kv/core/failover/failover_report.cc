@@ -92,7 +92,7 @@ void FailoverReport::Update(const Situation& situation) {
 }
 
 // Updates the witness's part of the status. Most problems with the witness end within a moment, so only those
-// that last for the failover timeout are logged.
+// that last for FailoverOptions::patience_ms are logged.
 void FailoverReport::UpdateWitness(const Situation& situation) {
   if (situation.witness == nullptr) {
     const Contact* const peer = detector_.peer();
@@ -116,7 +116,7 @@ void FailoverReport::UpdateWitness(const Situation& situation) {
   }
   const std::string& problem = status_.witness->problem;
   if (problem != previous) problem_since_ms_ = now_ms;
-  if (problem == logged_problem_ || (!problem.empty() && now_ms - problem_since_ms_ < options_.timeout_ms))
+  if (problem == logged_problem_ || (!problem.empty() && now_ms - problem_since_ms_ < options_.patience_ms()))
     return;
   logged_problem_ = problem;
   if (problem.empty()) return Log("automatic failover is ready: the witness's record names both nodes");

@@ -72,6 +72,8 @@ class FailureDetector {
   // The effective timeout: the longer of this node's timeout and that of the peer's latest known process,
   // even if that process is not reached.
   uint64_t timeout_ms() const { return timeout_ms_; }
+  // How long a peer that is reached may take for one step; see options.h.
+  uint64_t patience_ms() const { return std::max(timeout_ms_, options_.patience_min_ms); }
   // Null unless the peer was reached at the latest Update.
   const Contact* peer() const { return is_reached_ ? &contact_ : nullptr; }
   // The peer's latest heartbeat, even if its process has exited. Empty until the first one arrives.

@@ -175,7 +175,7 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
   if (state() == State::kJoining && Follows(contact) && peer.last_refusal() == Refusal::kStorage)
     return "cannot store the writes";
   const uint64_t sending_ms = peer.link().window().bytes() / kSlowLinkBytesPerMs;
-  if (now_ms - follower_.progress_ms >= detector_.timeout_ms() + sending_ms)
+  if (now_ms - follower_.progress_ms >= detector_.patience_ms() + sending_ms)
     return "is not confirming writes";
   return nullptr;
 }

@@ -4,7 +4,7 @@
 // | transition | from     | to       | when the replica                                                   |
 // | join       | kOut     | kJoining | follows, is less than a second behind, and has waited to rejoin    |
 // | add        | kJoining | kInSync  | has all writes from before it joined, and its catch-up has ended   |
-// | drop       | any      | kOut     | stops, restarts, or gives no lease or confirmation for the timeout |
+// | drop       | any      | kOut     | stops, restarts, or is too late with a lease or a confirmation     |
 //
 // A crash hint (failure_detector.h) counts as a stop.
 //

@@ -1,5 +1,7 @@
-// The timeouts and intervals of the failover protocol. Most of them derive from timeout_ms
-// (--failover-timeout).
+// The timeouts and intervals of the failover protocol. All times that safety depends on derive from
+// timeout_ms
+// (--failover-timeout), which limits the silence of a peer. The *patience* with a peer, disk or witness that
+// is slow but alive can be longer.
 //
 // The two nodes may have different timeouts, and each uses the longer one (FailureDetector::timeout_ms). So a
 // node is never declared dead before its own timeout has passed, and the times below are safe whatever
@@ -24,6 +26,8 @@ struct FailoverOptions {
   // The peer is declared dead after this long without a heartbeat. Only time in which this node was running
   // counts.
   uint64_t timeout_ms = 2000;
+  // The least patience, however short the timeout is.
+  uint64_t patience_min_ms = 0;
   // How long a node that has no primary and no witness waits for a peer that may have newer writes
   // (--failover-wait). UINT64_MAX: forever.
   uint64_t wait_ms = 30'000;
@@ -32,6 +36,13 @@ struct FailoverOptions {
   // How long a primary may take to deliver its outstanding replies during a handover.
   uint64_t drain_ms = 500;
 
+  // Returns the defaults for a node with a witness. A needless failover cannot cause a split brain there, so
+  // the timeout is shorter.
+  static constexpr FailoverOptions ForWitness() {
+    return {.timeout_ms = 1000, .patience_min_ms = FailoverOptions().timeout_ms};
+  }
+
+  constexpr uint64_t patience_ms() const { return std::max(timeout_ms, patience_min_ms); }
   constexpr uint64_t heartbeat_ms() const { return std::min(timeout_ms / 20, kHeartbeatMaxMs); }
   // How long a primary may reply after it has sent a heartbeat that its replica has echoed.
   constexpr uint64_t lease_ms() const { return timeout_ms / 2; }
@@ -54,12 +65,12 @@ struct FailoverOptions {
     return FailoverOptions{.timeout_ms = timeout_ms}.lease_ms() * 5 / 4;
   }
   // How long a read from the witness may take before the witness is treated as unreachable.
-  constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
+  constexpr uint64_t witness_call_ms() const { return patience_ms() * 3 / 2; }
   // How long a write to the witness may take. A write gets more time than a read, because giving up early
   // does not help: a slow write may still take effect, and the peer then cannot get the claim either.
-  constexpr uint64_t witness_write_ms() const { return timeout_ms * 5; }
+  constexpr uint64_t witness_write_ms() const { return patience_ms() * 5; }
   // How long clients wait on a node that is not allowed to serve before they get errors.
-  constexpr uint64_t refusal_delay_ms() const { return timeout_ms * 3 / 2; }
+  constexpr uint64_t refusal_delay_ms() const { return patience_ms() * 3 / 2; }
 };
 
 template <uint64_t kTimeoutMs>

@@ -43,8 +43,10 @@ absl::Status FilesDeleted() {
 
 }  // namespace
 
-RawNode::RawNode(std::unique_ptr<Replicator> replicator, Storage* storage)
-    : replicator_(std::move(replicator)), storage_(storage), pipeline_(replicator_.get(), storage) {}
+RawNode::RawNode(std::unique_ptr<Replicator> replicator, Storage* storage, uint64_t stall_ms)
+    : replicator_(std::move(replicator)),
+      storage_(storage),
+      pipeline_(replicator_.get(), storage, stall_ms) {}
 
 absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options, Storage* storage,
                                                        const std::optional<FailoverOptions>& failover,
@@ -52,7 +54,11 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options
   if (failover) options.shape = Shape::kPair;
   absl::StatusOr<std::unique_ptr<Replicator>> replicator = Replicator::Open(std::move(options), storage);
   if (!replicator.ok()) return replicator.status();
-  std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage));
+  // A node with a stalled disk falls silent, and its peer then waits for the timeout. If the timeout is
+  // shorter than the patience, the node makes up for that by falling silent later.
+  const uint64_t stall_ms =
+      CommitPipeline::kStallMs + (failover ? failover->patience_ms() - failover->timeout_ms : 0);
+  std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage, stall_ms));
   if (!failover) return node;
   absl::StatusOr<std::unique_ptr<Failover>> opened = Failover::Open(
       *failover, &node->replicator(), node->replicator_->pair(), *storage, std::move(witness_url));
@@ -298,7 +304,7 @@ absl::Status RawNode::CommitAndFsync() {
 // An operation counts as hanging only after the time that an fsync may take, because any write to the store
 // can include an fsync: RocksDB runs one whenever it starts a new log file.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
-  const bool is_stuck = NowMs() >= progress.time_ms + CommitPipeline::PatienceMs(progress.bytes);
+  const bool is_stuck = NowMs() >= progress.time_ms + pipeline_.PatienceMs(progress.bytes);
   if (is_stuck || HasDiskStalled()) return std::nullopt;
   // Failover::Step can take long while it plans a large rollback. The node is then alive, but sends no
   // heartbeats.

@@ -47,10 +47,8 @@ class CommitPipeline {
   // The number of concurrent fsyncs. With two, a new write need not wait for the end of an fsync that began
   // before it.
   static constexpr size_t kFsyncsMax = 2;
-  // A disk counts as stalled if it completes no fsync for this long. PatienceMs adds the time that a large
-  // fsync takes at 4 MB/s.
+  // By default, a disk counts as stalled if it completes no fsync for this long.
   static constexpr uint64_t kStallMs = 2000;
-  static constexpr uint64_t PatienceMs(uint64_t bytes) { return kStallMs + bytes / 4000; }
 
   struct Sendable {
     std::vector<OutgoingMessage> messages;
@@ -59,7 +57,8 @@ class CommitPipeline {
   };
 
   // storage: the one that the replicator was opened on. Both must outlive this object.
-  CommitPipeline(Replicator* replicator, Storage* storage) : replicator_(replicator), storage_(storage) {}
+  CommitPipeline(Replicator* replicator, Storage* storage, uint64_t stall_ms = kStallMs)
+      : replicator_(replicator), storage_(storage), stall_ms_(stall_ms) {}
 
   // Removes and returns the Syncs that may be sent before the commit. REQUIRES: Commit is called next.
   std::vector<OutgoingMessage> TakeEarlySyncs(Output* output);
@@ -90,7 +89,9 @@ class CommitPipeline {
   // Whether the reply to a new write would need an fsync that cannot start yet, because kFsyncsMax fsyncs are
   // running.
   bool IsSaturated() const { return IsSync() && fsyncs_.size() == kFsyncsMax; }
-  // Whether the oldest running fsync has exceeded PatienceMs. The node then counts as hanging.
+  // How long an fsync of this size may take: stall_ms, plus the time for the bytes at 4 MB/s.
+  uint64_t PatienceMs(uint64_t bytes) const { return stall_ms_ + bytes / 4000; }
+  // Whether the oldest running fsync has exceeded PatienceMs.
   bool HasStalled(uint64_t now_ms) const;
   // The time until the next periodic fsync, which covers the commits that no output waits for.
   uint64_t NextTimeoutMs(uint64_t now_ms) const;
@@ -121,6 +122,7 @@ class CommitPipeline {
 
   Replicator* const replicator_;
   Storage* const storage_;
+  const uint64_t stall_ms_;
   // Commit numbers, in ascending order: urgent_ <= awaited_by_primary_ <= awaited_ <= committed_.
   uint64_t urgent_ = 0;              // The latest commit with Urgency::kMustBeStable.
   uint64_t awaited_by_primary_ = 0;  // What an answer to the node's primary waits for.

@@ -42,7 +42,7 @@ static_assert(10 * kCheckIntervalMaxMs <= kUninterruptedMs, "a few pauses do not
 static_assert(kQuickReadMs < FailoverOptions{.timeout_ms = FailoverOptions::kTimeoutMinMs}.step_max_ms(),
               "a read does not look like a pause of the process");
 static_assert(kUninterruptedMs < FailoverOptions().step_max_ms(),
-              "the timeouts of the fail-over run at full speed between interrupted commands");
+              "a failover timeout of 2 s runs at full speed between interrupted commands");
 static_assert(kUninterruptedMs < FailoverOptions().drain_ms, "a hand-over delivers the error of a command");
 
 // After this many commands, or reads with this cost, a session lets others have the server's thread.
