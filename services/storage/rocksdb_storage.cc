@@ -30,6 +30,7 @@
 #include "services/common/resources.h"
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
+#include "services/storage/fsync_watch.h"
 #include "services/storage/hash_memtable.h"
 #include "services/storage/log_end.h"
 #include "services/storage/rocksdb_log.h"
@@ -418,7 +419,8 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   rocksdb::Options db_options =
       DbOptions(storage->directory_, options, storage->block_cache_, &storage->wal_continuity_);
   storage->files_ = std::make_shared<StoreFiles>(storage->directory_, DescriptorsMax() / 16);
-  storage->env_ = rocksdb::NewCompositeEnv(storage->files_);
+  storage->fsync_watch_ = std::make_shared<FsyncWatch>(storage->files_);
+  storage->env_ = rocksdb::NewCompositeEnv(storage->fsync_watch_);
   db_options.env = storage->env_.get();
   // It comes first, because a deleted file is no damage.
   db_options.listeners.insert(db_options.listeners.begin(),
@@ -696,6 +698,10 @@ uint64_t RocksDbStorage::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes)
 void RocksDbStorage::CheckFiles() {
   files_->CheckUnlessBusy();
   if (AreFilesDeleted()) StopCompactions();
+}
+
+uint64_t RocksDbStorage::FsyncedMs() const {
+  return fsync_watch_->fsynced_ms();
 }
 
 bool RocksDbStorage::AreFilesDeleted() const {

@@ -29,6 +29,7 @@
 namespace lamppost::kv {
 
 class Compactor;
+class FsyncWatch;
 class LogEnd;
 class StoreFiles;
 
@@ -181,6 +182,8 @@ class RocksDbStorage : public Storage {
   // Committing thread only.
   uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
 
+  // When RocksDB has last completed an fsync of any file, by MonotonicMs. Does not block. Thread-safe.
+  uint64_t FsyncedMs() const;
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;
   // Estimates the size of keys and values on disk. Cheap. Thread-safe.
@@ -212,7 +215,8 @@ class RocksDbStorage : public Storage {
   std::shared_ptr<rocksdb::Cache> block_cache_;
   WalContinuity wal_continuity_;
   std::shared_ptr<StoreFiles> files_;
-  std::unique_ptr<rocksdb::Env> env_;  // Gives files_ to RocksDB.
+  std::shared_ptr<FsyncWatch> fsync_watch_;
+  std::unique_ptr<rocksdb::Env> env_;  // Gives these two to RocksDB.
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<LogEnd> log_end_;

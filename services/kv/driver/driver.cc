@@ -118,6 +118,7 @@ absl::Status Driver::Start() {
   absl::SleepFor(absl::Milliseconds(replicator_->StartDelayMs(UnixUs())));
   node_->Start({.now_us = MonotonicUs,
                 .has_unconfirmed = [this] { return route_.HasUnconfirmed(); },
+                .fsynced_ms = options_.fsynced_ms,
                 .on_key_changes = options_.on_key_changes,
                 .group_bytes_max = options_.group_bytes_max,
                 .on_progress =

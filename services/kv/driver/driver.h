@@ -112,6 +112,7 @@ struct DriverOptions {
   // Returns how many of the free bytes the store does not need for itself. Empty: all.
   std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
   std::function<bool()> are_files_deleted;  // See RawNode::FreeSpace. Must not block. Empty: never.
+  std::function<uint64_t()> fsynced_ms;     // See RawNode::Host. By MonotonicMs.
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each input with the new entries of Output::key_changes, which may be none, and after each

@@ -469,6 +469,7 @@ absl::Status Node::Open() {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
   driver_options.are_files_deleted = [this] { return AreFilesDeleted(); };
+  driver_options.fsynced_ms = [this] { return storage_->FsyncedMs(); };
   driver_options.on_key_changes = [this](absl::Span<const KeyChange> changes) {
     if (redis_server_ != nullptr) redis_server_->OnKeyChanges(changes);
   };

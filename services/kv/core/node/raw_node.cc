@@ -301,11 +301,15 @@ absl::Status RawNode::CommitAndFsync() {
 
 // Long steps.
 
+bool RawNode::IsDiskProgressing() const {
+  return host_.fsynced_ms && NowMs() < host_.fsynced_ms() + pipeline_.PatienceMs(0);
+}
+
 // An operation counts as hanging only after the time that an fsync may take, because any write to the store
 // can include an fsync: RocksDB runs one whenever it starts a new log file.
 std::optional<Failover::Liveness> RawNode::KeepAlive(Progress progress, absl::FunctionRef<void()> feed) {
-  const bool is_stuck = NowMs() >= progress.time_ms + pipeline_.PatienceMs(progress.bytes);
-  if (is_stuck || HasDiskStalled()) return std::nullopt;
+  const bool is_overdue = NowMs() >= progress.time_ms + pipeline_.PatienceMs(progress.bytes);
+  if ((is_overdue && !IsDiskProgressing()) || HasDiskStalled()) return std::nullopt;
   // Failover::Step can take long while it plans a large rollback. The node is then alive, but sends no
   // heartbeats.
   if (failover_ == nullptr || groups_ == 1 || is_deciding_) return Failover::Liveness();

@@ -60,6 +60,9 @@ class RawNode {
     // In a pair: whether any commit is unconfirmed, so that a reply may be waiting for it; see
     // UnconfirmedKeys. If empty, the result is taken to be false.
     std::function<bool()> has_unconfirmed = nullptr;
+    // When the store has last completed an fsync of its own, such as one of a background flush. Commits and
+    // fsyncs can wait for several of these. Must not block. May be empty.
+    std::function<uint64_t()> fsynced_ms = nullptr;
     // Called with the new entries of Output::key_changes after each input that changes keys, so the host sees
     // each change before the next write runs. May call ProposeFirst. May be empty.
     std::function<void(absl::Span<const KeyChange>)> on_key_changes = nullptr;
@@ -190,8 +193,9 @@ class RawNode {
   const char* WhyAbortCommand() const;
   // Whether a long-running command delays the replies of earlier writes, and the reads of their keys.
   bool HoldsUpEarlierWrites() const { return undoable_writes_ > 1 || HasUnconfirmed(); }
-  // See CommitPipeline::HasStalled. While it is true, the node sends no heartbeats and skips Failover::Step.
-  bool HasDiskStalled() const { return pipeline_.HasStalled(NowMs()); }
+  // Whether an fsync is overdue, and the disk has completed no other fsync meanwhile. The node then counts as
+  // hanging: it sends no heartbeats and skips Failover::Step.
+  bool HasDiskStalled() const { return pipeline_.HasStalled(NowMs()) && !IsDiskProgressing(); }
 
   // Call the following functions between groups.
   void ReportFreeSpace(const FreeSpace& space);
@@ -225,6 +229,7 @@ class RawNode {
 
   uint64_t NowMs() const { return host_.now_us() / 1000; }
   bool HasUnconfirmed() const { return host_.has_unconfirmed && host_.has_unconfirmed(); }
+  bool IsDiskProgressing() const;
   bool Serves() const;
   bool IsOverloaded() const;
   bool MayRunFirstWaiting() const;
