@@ -5,6 +5,7 @@
 #ifndef LAMPPOST_TESTS_SIM_PLAN_H_
 #define LAMPPOST_TESTS_SIM_PLAN_H_
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -236,7 +237,8 @@ struct Plan {
 
   bool IsPair() const { return shape != Shape::kCluster; }
   bool HasWitness() const { return shape == Shape::kPairWithWitness; }
-  uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.
+  // The limit of promise 7, which is 5 s with either default timeout.
+  uint64_t FailOverMs() const { return std::max(timeout_max_ms, patience_min_ms) + 3000; }
   size_t machines() const { return nodes + spares; }
   uint64_t RateOf(Rate rate) const { return rates[static_cast<size_t>(rate)]; }
 };

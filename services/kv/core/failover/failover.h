@@ -148,6 +148,9 @@ class Failover final : public FailoverInputs {
   uint64_t NextTimeoutMs() const;
 
   const FailoverOptions& options() const { return options_; }
+  // A node with a stalled disk falls silent, and its peer then waits for the timeout. If that timeout is
+  // shorter than the patience (options.h), the node makes up for it by falling silent this much later.
+  uint64_t extra_disk_patience_ms() const { return detector_.patience_ms() - detector_.timeout_ms(); }
   // The replication position of this primary: a number above the counters of all writes that this node has
   // made, or 0 in any other role. These writes include the versions that this node creates to store the
   // merged result of concurrent writes: a read can return such a version in the client's session, so the

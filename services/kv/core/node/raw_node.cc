@@ -43,10 +43,8 @@ absl::Status FilesDeleted() {
 
 }  // namespace
 
-RawNode::RawNode(std::unique_ptr<Replicator> replicator, Storage* storage, uint64_t stall_ms)
-    : replicator_(std::move(replicator)),
-      storage_(storage),
-      pipeline_(replicator_.get(), storage, stall_ms) {}
+RawNode::RawNode(std::unique_ptr<Replicator> replicator, Storage* storage)
+    : replicator_(std::move(replicator)), storage_(storage), pipeline_(replicator_.get(), storage) {}
 
 absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options, Storage* storage,
                                                        const std::optional<FailoverOptions>& failover,
@@ -54,11 +52,7 @@ absl::StatusOr<std::unique_ptr<RawNode>> RawNode::Open(ReplicatorOptions options
   if (failover) options.shape = Shape::kPair;
   absl::StatusOr<std::unique_ptr<Replicator>> replicator = Replicator::Open(std::move(options), storage);
   if (!replicator.ok()) return replicator.status();
-  // A node with a stalled disk falls silent, and its peer then waits for the timeout. If the timeout is
-  // shorter than the patience, the node makes up for that by falling silent later.
-  const uint64_t stall_ms =
-      CommitPipeline::kStallMs + (failover ? failover->patience_ms() - failover->timeout_ms : 0);
-  std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage, stall_ms));
+  std::unique_ptr<RawNode> node(new RawNode(*std::move(replicator), storage));
   if (!failover) return node;
   absl::StatusOr<std::unique_ptr<Failover>> opened = Failover::Open(
       *failover, &node->replicator(), node->replicator_->pair(), *storage, std::move(witness_url));
@@ -229,6 +223,7 @@ Output* RawNode::Stage() {
     is_deciding_ = true;
     failover_->Step(NowMs(), judge_->service_level());
     is_deciding_ = false;
+    pipeline_.set_extra_patience_ms(failover_->extra_disk_patience_ms());
   }
   output_ = replicator_->TakeOutput();
   for (Reply& reply : std::exchange(rejected_, {})) output_.replies.push_back(std::move(reply));

@@ -225,7 +225,7 @@ class RawNode {
  private:
   friend struct testing::NodeInternals;
 
-  RawNode(std::unique_ptr<Replicator> replicator, Storage* storage, uint64_t stall_ms);
+  RawNode(std::unique_ptr<Replicator> replicator, Storage* storage);
 
   uint64_t NowMs() const { return host_.now_us() / 1000; }
   bool HasUnconfirmed() const { return host_.has_unconfirmed && host_.has_unconfirmed(); }

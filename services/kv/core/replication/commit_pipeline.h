@@ -57,8 +57,7 @@ class CommitPipeline {
   };
 
   // storage: the one that the replicator was opened on. Both must outlive this object.
-  CommitPipeline(Replicator* replicator, Storage* storage, uint64_t stall_ms = kStallMs)
-      : replicator_(replicator), storage_(storage), stall_ms_(stall_ms) {}
+  CommitPipeline(Replicator* replicator, Storage* storage) : replicator_(replicator), storage_(storage) {}
 
   // Removes and returns the Syncs that may be sent before the commit. REQUIRES: Commit is called next.
   std::vector<OutgoingMessage> TakeEarlySyncs(Output* output);
@@ -89,8 +88,9 @@ class CommitPipeline {
   // Whether the reply to a new write would need an fsync that cannot start yet, because kFsyncsMax fsyncs are
   // running.
   bool IsSaturated() const { return IsSync() && fsyncs_.size() == kFsyncsMax; }
-  // How long an fsync of this size may take: stall_ms, plus the time for the bytes at 4 MB/s.
-  uint64_t PatienceMs(uint64_t bytes) const { return stall_ms_ + bytes / 4000; }
+  // How long an fsync of this size may take. Large ones get the time for their bytes at 4 MB/s.
+  uint64_t PatienceMs(uint64_t bytes) const { return kStallMs + extra_patience_ms_ + bytes / 4000; }
+  void set_extra_patience_ms(uint64_t extra_patience_ms) { extra_patience_ms_ = extra_patience_ms; }
   // Whether the oldest running fsync has exceeded PatienceMs.
   bool HasStalled(uint64_t now_ms) const;
   // The time until the next periodic fsync, which covers the commits that no output waits for.
@@ -122,7 +122,7 @@ class CommitPipeline {
 
   Replicator* const replicator_;
   Storage* const storage_;
-  const uint64_t stall_ms_;
+  uint64_t extra_patience_ms_ = 0;
   // Commit numbers, in ascending order: urgent_ <= awaited_by_primary_ <= awaited_ <= committed_.
   uint64_t urgent_ = 0;              // The latest commit with Urgency::kMustBeStable.
   uint64_t awaited_by_primary_ = 0;  // What an answer to the node's primary waits for.
