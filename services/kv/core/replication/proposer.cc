@@ -141,7 +141,7 @@ std::optional<absl::StatusOr<WriteResult>> Proposer::Replay(const RequestTag& ta
   // complete result arrives at the end of that catch-up.
   if (node_.fence() != 0 && !data_.version_vector().Covers(result.version))
     return OutcomeUnknown("this node has only part of the first attempt");
-  const Timestamp& event = data_.requests()->EventOf(tag.id);
+  const Timestamp event = data_.requests()->EventOf(tag.id);
   // Only the nodes of a pair send each other whole records. In a cluster, a node derives the record of
   // another origin's write from the write's versions, and leaves both counts at 0.
   result.has_counts = node_.fence() != 0 || event.origin == node_.me() || result.version.counter == 0 ||

@@ -314,6 +314,10 @@ absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
   return request;
 }
 
+absl::string_view IdOfEncodedRequest(absl::string_view bytes) {
+  return Decoder(bytes).StringView();
+}
+
 std::string FirstTombstoneListKey(uint64_t counter) {
   return BigEndian(counter);
 }

@@ -232,6 +232,8 @@ std::string MemberKey(absl::string_view node_id);
 
 std::string EncodeRequest(const RequestRecord& request);
 absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes);
+// Decodes only the request id of a valid record. The view points into `bytes`.
+absl::string_view IdOfEncodedRequest(absl::string_view bytes);
 
 // An entry of Space::kTombstones, the index through which garbage collection finds tombstones in the order of
 // their counters. It lists keys that got a tombstone in one commit. Writing a key again does not update the

@@ -95,6 +95,12 @@ void PutEffect(const Operation& operation, std::string* effect) {
 
 }  // namespace
 
+RequestRecord RequestTable::Entry::Decode() const {
+  absl::StatusOr<RequestRecord> request = DecodeRequest(encoded);
+  LAMPPOST_CHECK(request.ok(), "the table holds only records that it has encoded or validated");
+  return *std::move(request);
+}
+
 absl::Status RequestTable::Load(const StoreReader& store) {
   const std::unique_ptr<Cursor> cursor = store.Scan(Space::kRequests, "", "");
   for (; cursor->Valid(); cursor->Next()) {
@@ -102,8 +108,7 @@ absl::Status RequestTable::Load(const StoreReader& store) {
     if (!request.ok()) return request.status();
     const uint64_t number = Decoder(cursor->key()).BigEndian64();
     next_number_ = number + 1;
-    if (by_id_.try_emplace(request->tag.id, Entry{number, *request}).second)
-      QueueOf(*request).emplace(number, request->tag.id);
+    if (!by_id_.contains(request->tag.id)) Append(&QueueOf(*request), number, cursor->value());
   }
   return cursor->status();
 }
@@ -140,7 +145,7 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(
     const RequestTag& tag, absl::Span<const Operation> operations) const {
   const auto before = by_id_.find(tag.id);
   if (before == by_id_.end()) return std::nullopt;
-  const RequestRecord& record = before->second.request;
+  const RequestRecord record = before->second->Decode();
   if (record.tag.fingerprint != tag.fingerprint) {
     return InvalidInput(reasons::kRequestIdReused,
                         absl::StrCat("request id ", tag.id, " has been used for another write"));
@@ -156,24 +161,31 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(
   return result;
 }
 
+Timestamp RequestTable::EventOf(absl::string_view id) const {
+  return by_id_.at(id)->Decode().version;
+}
+
 void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
   LAMPPOST_CHECK(!request.tag.id.empty(), "only writes with a request id are recorded");
-  const auto [known, is_new] = by_id_.try_emplace(request.tag.id, Entry{next_number_, request});
-  if (!is_new) {
-    auto& [number, held] = known->second;
+  if (const auto known = by_id_.find(request.tag.id); known != by_id_.end()) {
+    const Queue::iterator position = known->second;
+    RequestRecord held = position->Decode();
     if (request.HasEffect() && !held.HasEffect()) {
-      Drop(known->second, batch);
+      Drop(&QueueOf(held), position, batch);
       return Record(request, batch);
     }
     // The id is already recorded, but may still lack its sum: for an increment of a field, the sum arrives
     // with the element, after the header.
     if (held.sum || !request.sum || held.version != request.version) return;
     held.sum = request.sum;
-    return batch->Put(Space::kRequests, BigEndian(number), EncodeRequest(held));
+    by_id_.erase(known);  // Its key points into the bytes that are about to be replaced.
+    position->encoded = EncodeRequest(held);
+    by_id_.emplace(position->id(), position);
+    return batch->Put(Space::kRequests, BigEndian(position->number), position->encoded);
   }
-  batch->Put(Space::kRequests, BigEndian(next_number_), EncodeRequest(request));
-  Queue& queue = QueueOf(request);
-  queue.emplace_hint(queue.end(), next_number_, request.tag.id);
+  std::string encoded = EncodeRequest(request);
+  Append(&QueueOf(request), next_number_, encoded);
+  batch->Put(Space::kRequests, BigEndian(next_number_), std::move(encoded));
   ++next_number_;
   while (by_id_.size() > entries_max_) {
     Queue& longer = own_.size() > replicated_.size() ? own_ : replicated_;
@@ -183,13 +195,14 @@ void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
 
 void RequestTable::Adopt(const RequestRecord& request, WriteBatch* batch) {
   const auto known = by_id_.find(request.tag.id);
-  if (known != by_id_.end() && known->second.request.version == request.version) Drop(known->second, batch);
+  if (known != by_id_.end() && known->second->Decode().version == request.version)
+    Drop(&QueueOf(request), known->second, batch);
   Record(request, batch);
 }
 
 void RequestTable::ForgetOwnFrom(uint64_t counter, WriteBatch* batch) {
   for (auto position = own_.begin(); position != own_.end();) {
-    const bool is_undone = by_id_.at(position->second).request.version.counter >= counter;
+    const bool is_undone = position->Decode().version.counter >= counter;
     position = is_undone ? Drop(&own_, position, batch) : std::next(position);
   }
 }
@@ -197,22 +210,23 @@ void RequestTable::ForgetOwnFrom(uint64_t counter, WriteBatch* batch) {
 std::vector<RequestRecord> RequestTable::NotCoveredBy(const VersionVector& known) const {
   std::vector<RequestRecord> requests;
   for (const Queue* const queue : {&replicated_, &own_}) {
-    for (const auto& [number, id] : *queue) {
-      const RequestRecord& request = by_id_.at(id).request;
-      if (!known.Covers(request.version)) requests.push_back(request);
+    for (const Entry& entry : *queue) {
+      RequestRecord request = entry.Decode();
+      if (!known.Covers(request.version)) requests.push_back(std::move(request));
     }
   }
   return requests;
 }
 
-void RequestTable::Drop(const Entry& entry, WriteBatch* batch) {
-  Queue& queue = QueueOf(entry.request);
-  Drop(&queue, queue.find(entry.number), batch);
+void RequestTable::Append(Queue* queue, uint64_t number, absl::string_view encoded) {
+  // Copy the bytes: a string that has grown by appending has up to twice the capacity that it needs.
+  const Queue::iterator position = queue->insert(queue->end(), {number, std::string(encoded)});
+  by_id_.emplace(position->id(), position);
 }
 
 RequestTable::Queue::iterator RequestTable::Drop(Queue* queue, Queue::iterator position, WriteBatch* batch) {
-  batch->Remove(Space::kRequests, BigEndian(position->first));
-  by_id_.erase(position->second);
+  batch->Remove(Space::kRequests, BigEndian(position->number));
+  by_id_.erase(position->id());
   return queue->erase(position);
 }
 

@@ -18,15 +18,16 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <list>
 #include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "absl/container/btree_map.h"
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/record.h"
@@ -38,6 +39,8 @@ class RequestTable {
  public:
   RequestTable(std::string node_id, size_t entries_max)
       : node_id_(std::move(node_id)), entries_max_(entries_max) {}
+  RequestTable(const RequestTable&) = delete;
+  RequestTable& operator=(const RequestTable&) = delete;
 
   // Loads the stored ids.
   absl::Status Load(const StoreReader& store);
@@ -56,7 +59,7 @@ class RequestTable {
   std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag,
                                                     absl::Span<const Operation> operations) const;
   // Returns the timestamp of the event that stored the id. REQUIRES: the id is known.
-  const Timestamp& EventOf(const std::string& id) const { return by_id_.at(id).request.version; }
+  Timestamp EventOf(absl::string_view id) const;
 
   // Stores a new request id, and drops an old one if there are too many. If two nodes have run the same id, a
   // record with an effect replaces one without. REQUIRES: the id is not empty.
@@ -74,16 +77,22 @@ class RequestTable {
   size_t size() const { return by_id_.size(); }
 
  private:
-  using Queue = absl::btree_map<uint64_t, std::string>;  // The ids by their numbers, so the oldest first.
+  // A record in its stored encoding, which takes half the memory of a RequestRecord. A new write only looks
+  // up its id, so most entries are never decoded.
   struct Entry {
-    uint64_t number;
-    RequestRecord request;
+    uint64_t number;      // The key in Space::kRequests.
+    std::string encoded;  // The value in Space::kRequests.
+
+    absl::string_view id() const { return IdOfEncodedRequest(encoded); }
+    RequestRecord Decode() const;
   };
+  using Queue = std::list<Entry>;  // Oldest first. A list, because its iterators stay valid.
 
   Queue& QueueOf(const RequestRecord& request) {
     return request.version.origin.node_id == node_id_ ? own_ : replicated_;
   }
-  void Drop(const Entry& entry, WriteBatch* batch);
+  // Adds the newest entry, only in memory. REQUIRES: the id is not known.
+  void Append(Queue* queue, uint64_t number, absl::string_view encoded);
   // Drops the entry at `position`, and returns the next position.
   Queue::iterator Drop(Queue* queue, Queue::iterator position, WriteBatch* batch);
 
@@ -92,7 +101,9 @@ class RequestTable {
   uint64_t next_number_ = 0;
   Queue own_;
   Queue replicated_;
-  absl::flat_hash_map<std::string, Entry> by_id_;  // Only for lookups; the order is never used.
+  // Every entry of both queues. A key points into its entry's `encoded`, so each id is in memory only once.
+  // Only for lookups; the order is never used.
+  absl::flat_hash_map<absl::string_view, Queue::iterator> by_id_;
 };
 
 }  // namespace lamppost::kv

@@ -71,6 +71,26 @@ TEST_F(RequestTableTest, PrefersTheRecordOfAnEffectInEitherOrder) {
   }
 }
 
+TEST_F(RequestTableTest, AddsALateSumToARecordWithoutMakingItNewer) {
+  RequestTable table("A", 2);
+  Record(&table, "a", 1);
+  Record(&table, "b", 2);
+  RequestRecord with_sum = MakeRequest("a", 1);
+  with_sum.sum = -5;
+  WriteBatch batch;
+  table.Record(with_sum, &batch);
+  ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
+  RequestTable restarted("A", 2);
+  ASSERT_TRUE(restarted.Load(storage_).ok());
+  for (RequestTable* const each : {&table, &restarted}) {
+    ASSERT_TRUE(Has(*each, "a", 1));
+    EXPECT_EQ((*each->Replay(with_sum.tag, {}))->sum, -5);
+    Record(each, "c", 3);
+    EXPECT_FALSE(Has(*each, "a", 1));
+    EXPECT_TRUE(Has(*each, "b", 2));
+  }
+}
+
 TEST_F(RequestTableTest, RecordsNoRefusalThatCanPass) {
   for (const char* reason : {"OUTCOME_UNKNOWN", "DISK_FULL", "NODE_REMOVED", "SESSION_LOST", "FILLING"}) {
     const absl::Status refusal = MakeError(absl::StatusCode::kFailedPrecondition, reason, "");
