@@ -38,7 +38,8 @@ redis:
 failover:
   # Treat a node as failed after this time without a heartbeat (1s to 30s). Raise it on an unreliable network. If you
   # do, also set LAMPPOST_KV_DRAIN_TIMEOUT in env to at least the timeout plus 3 s, and `wait` to at least the timeout.
-  timeout: 2s
+  # Empty: 1s with a witness, and 2s without one.
+  timeout: ""
   # How long a restarted node waits for its peer before it serves without it, or "forever". The peer finds the node's
   # new address only when its DNS cache expires, which usually takes up to 30 seconds. Ignored if there is a witness.
   wait: 60s

@@ -292,6 +292,9 @@ constexpr Description kAll[] = {
     // The reply to a read does not wait for the writes that it shows.
     {Mutation::kReadsNotHeld, Part::kStore, "reads-not-held"},
     // A primary replies however long its replica has been silent.
+    {Mutation::kHintSkipsLease, Part::kStore, "hint-skips-lease"},
+    {Mutation::kHintWaitsInRunningTime, Part::kStore, "hint-waits-in-running-time"},
+    {Mutation::kHintWithoutWitness, Part::kStore, "hint-without-witness"},
     {Mutation::kNoLease, Part::kStore, "no-lease"},
     // A node that wakes from a pause gives up on its peers.
     {Mutation::kTimeoutCountsPause, Part::kStore, "timeout-counts-pause"},

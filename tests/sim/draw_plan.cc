@@ -105,11 +105,9 @@ void DrawPairStrikes(Plan* plan, Weather weather, Random* random) {
 }
 
 // Most pairs reconnect at once, as the server does. Some also get hints about a running peer: at any time if
-// the faults overlap, and otherwise as a further fault. With a witness, the rates of the clocks differ by
-// almost the fifth that docs/reference/guarantees.md allows.
+// the faults overlap, and otherwise as a further fault.
 void DrawCrashHints(Plan* plan, Weather weather, Random random) {
   plan->probes = random.Percent(80) ? 1 : 0;
-  if (plan->HasWitness()) plan->clock_percent = random.Pick({100, 100, 90, 110});
   for (uint64_t left = random.Pick({0, 0, 1, 3}); left > 0; --left) {
     Strike strike = {.at_ms = random.Between(1600, plan->faults_end_ms),
                      .fault = "false-hint",

@@ -42,7 +42,6 @@ Node::Node(NodeIndex index, const Plan& plan, Random random, Environment environ
       disk_(std::make_unique<Disk>()),
       wall_skew_ms_(SkewOf(index, plan)),
       starts_hybrid_((plan.hybrid_nodes >> index) % 2 == 1),
-      time_percent_(index == 0 ? plan.clock_percent : 200 - plan.clock_percent),
       witness_url_(plan.HasWitness() ? Witness::kFirstUrl : "") {}
 
 uint64_t Node::NodeMs() const {

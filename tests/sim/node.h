@@ -296,7 +296,7 @@ class Node : public Endpoint {
   int64_t wall_jumps_ms_ = 0;
   uint64_t highest_wall_ms_ = 0;  // Before the latest jump.
   bool starts_hybrid_;
-  uint64_t time_percent_;
+  uint64_t time_percent_ = 100;
   uint64_t time_changed_us_ = 0;  // When the speed last changed.
   uint64_t slow_commit_us_ = 0;
   uint64_t slow_fsync_us_ = 0;

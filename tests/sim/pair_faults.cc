@@ -388,7 +388,8 @@ void CutOneWayOfPair(const Scene& scene) {
 }
 
 // The victim gets a hint about a running peer. Without a witness, the victim must ignore it. With one, the
-// nodes may also be partitioned for a while, of which the peer notices nothing before its timeout.
+// nodes may also be partitioned for a while, of which the peer notices nothing before its timeout. Meanwhile,
+// the peer's clock is slower than the victim's by up to almost the fifth that guarantees.md allows.
 void HintFalsely(const Scene& scene) {
   if (!scene.plan.HasWitness()) {
     scene.pair->ExpectSteadyRoutes();
@@ -397,6 +398,12 @@ void HintFalsely(const Scene& scene) {
     scene.CutWay(scene.other->index(), scene.victim->index(), cut_ms);
     if (scene.IsVariant(50)) scene.CutWay(scene.victim->index(), scene.other->index(), cut_ms);
     scene.pair->Hurry(0, scene.plan.timeout_max_ms * 3 / 4);
+    const auto drift = [scene](uint64_t percent) {
+      scene.victim->RunTimeAt(100 + percent);
+      scene.other->RunTimeAt(100 - percent);
+    };
+    drift(scene.random->Pick<uint64_t>({0, 5, 10, 10}));
+    scene.After(cut_ms, [drift] { drift(0); });
   }
   scene.pair->ExpectAnyService(scene.plan.FailOverMs());
   const uint64_t within_us = scene.random->Pick<uint64_t>({1, 2 * scene.plan.latency_max_us, 200'000});

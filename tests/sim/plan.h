@@ -215,9 +215,6 @@ struct Plan {
   uint64_t wait_ms = 30000;      // As in FailoverOptions.
   uint64_t probes =
       0;  // 1: a node whose link breaks reconnects at once, and takes a failure as a crash hint.
-  // A's monotonic clock runs at this percentage of the true rate, and B's is off by as much in the other
-  // direction.
-  uint64_t clock_percent = 100;
   uint64_t share_ms = 0;  // Transactions wait up to this time for others, so that they share events.
   // The number of an EvictionPolicy, and the size of the live data beyond which keys go or writes fail.
   uint64_t eviction_policy = 0;

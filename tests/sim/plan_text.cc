@@ -56,7 +56,6 @@ constexpr NumberSetting kPairNumbers[] = {
     {"patience_min_ms", &Plan::patience_min_ms},
     {"wait_ms", &Plan::wait_ms},
     {"probes", &Plan::probes},
-    {"clock_percent", &Plan::clock_percent},
     {"share_ms", &Plan::share_ms},
     {"eviction_policy", &Plan::eviction_policy},
     {"live_bytes_max", &Plan::live_bytes_max},

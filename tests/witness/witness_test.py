@@ -16,7 +16,7 @@ from tests.support.three_hosts import DataNode, Witness, three_hosts, wait_until
 from tests.support.tls_pair import info
 
 KV = "lamppost.kv.v1.KvService/"
-LEASE_S = 1
+LEASE_S = 0.5
 METRIC = "lamppost_kv_pair_witness"
 
 

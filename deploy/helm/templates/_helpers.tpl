@@ -269,7 +269,9 @@ of the shape if the chart is rendered without access to the API server.
 {{- if eq .Values.shape "pair" }}
 # The init container needs these, too, because its copy has to get in sync.
 - {name: LAMPPOST_KV_PAIR, value: "true"}
-- {name: LAMPPOST_KV_FAILOVER_TIMEOUT, value: {{ quote .Values.failover.timeout }}}
+{{- with .Values.failover.timeout }}
+- {name: LAMPPOST_KV_FAILOVER_TIMEOUT, value: {{ quote . }}}
+{{- end }}
 {{- if $witness }}
 - {name: LAMPPOST_KV_WITNESS, value: {{ quote $witness }}}
 {{- else }}

@@ -183,6 +183,15 @@ TEST(Shape, IsAPairWithItsOptionAWitnessOrARedisPort) {
   EXPECT_NE(error.find("require --pair"), std::string::npos) << error;
 }
 
+TEST(Pair, HasAShorterDefaultTimeoutWithAWitness) {
+  const FailoverOptions without = ParseValid({"--id", "A", "--pair"}).failover.value();
+  const FailoverOptions with = ParseValid({"--id", "A", "--witness", "127.0.0.1:8002"}).failover.value();
+  EXPECT_EQ(without.timeout_ms, 2000u);
+  EXPECT_EQ(with.timeout_ms, 1000u);
+  EXPECT_EQ(with.witness_write_ms(), without.witness_write_ms());
+  EXPECT_EQ(with.refusal_delay_ms(), without.refusal_delay_ms());
+}
+
 TEST(RedisPort, TakesATimeoutWithinItsBounds) {
   const auto with = [](const char* timeout) -> std::vector<const char*> {
     return {"--id", "A", "--port", "1", "--redis-port", "2", "--failover-timeout", timeout};

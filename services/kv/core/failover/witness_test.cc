@@ -222,6 +222,54 @@ TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnect
   EXPECT_EQ(a_->route().version, route_version);
 }
 
+TEST_F(WitnessTest, PrimaryDropsItsReplicaAtEachCrashHintAndTakesItBackWithoutADelay) {
+  ElectA();
+  for (int hints = 0; hints < 4; ++hints) {
+    Show(Both(), ReplicaB());
+    ASSERT_EQ(Problem(), "");
+    a_->HintCrash(cluster_.now_ms());
+    Pass(100, std::nullopt);
+    EXPECT_EQ(a_->status().in_sync, std::vector<std::string>{"A"});
+    EXPECT_FALSE(Replies());
+    Accept(Show(Both()));
+    EXPECT_TRUE(Replies());
+    Pass(500, ReplicaB());
+    ASSERT_EQ(a_->status().in_sync.size(), 2u);
+  }
+}
+
+TEST_F(WitnessTest, CrashHintIsIgnoredUnlessThePairIsProtected) {
+  ElectA();
+  ASSERT_NE(Problem(), "");
+  a_->HintCrash(cluster_.now_ms());
+  Pass(100, std::nullopt);
+  EXPECT_EQ(a_->status().in_sync.size(), 2u);
+}
+
+TEST_F(WitnessTest, ReplicaClaimsAfterACrashHintOnceTheLeaseOfItsPrimaryHasEnded) {
+  timeout_of_b_ms_ = 8000;
+  Pass(500, PrimaryB());
+  Show(Both(), PrimaryB());
+  a_->HintCrash(cluster_.now_ms());
+  Pass(4900, std::nullopt);
+  EXPECT_EQ(a_->status().witness->claim, ClaimResult::kNone);
+  Pass(100, std::nullopt);
+  Accept(Show(Both()));
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, HeartbeatWithdrawsACrashHint) {
+  Pass(500, PrimaryB());
+  Show(Both(), PrimaryB());
+  a_->HintCrash(cluster_.now_ms());
+  Pass(500, std::nullopt);
+  EXPECT_EQ(a_->state().role, Role::kWaiting);
+  Pass(100, PrimaryB());
+  EXPECT_EQ(a_->state().role, Role::kReplica);
+  Pass(2000, std::nullopt);
+  EXPECT_EQ(a_->status().witness->claim, ClaimResult::kNone) << "the heartbeat has got a new lease";
+}
+
 TEST_F(WitnessTest, PrimaryRepliesAfterARescueOnlyOnceItsReplicaIsInSyncAgain) {
   ElectA();
   a_->NoteRescue();

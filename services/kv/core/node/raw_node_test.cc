@@ -20,7 +20,8 @@ class RawNodeTest : public ::testing::Test {
     options.boot_id = 1;
     node_ = RawNode::Open(options, &storage_, FailoverOptions()).value();
     node_->Start({.now_us = [this] { return now_ms_ * 1000; },
-                  .has_unconfirmed = [this] { return has_unconfirmed_; }});
+                  .has_unconfirmed = [this] { return has_unconfirmed_; },
+                  .fsynced_ms = [this] { return fsynced_ms_; }});
     for (int group = 0; group < 3; ++group) RunGroup({});
   }
 
@@ -50,6 +51,7 @@ class RawNodeTest : public ::testing::Test {
   using Ids = std::vector<ProposalId>;
   MemoryStorage storage_;
   uint64_t now_ms_ = 1000;
+  uint64_t fsynced_ms_ = 0;
   bool has_unconfirmed_ = false;
   std::unique_ptr<RawNode> node_;
 };
@@ -80,6 +82,16 @@ TEST_F(RawNodeTest, LongStepIsAliveAsLongAsItMakesProgress) {
   EXPECT_TRUE(node_->KeepAlive({.time_ms = now_ms_ - 1000}, [] {}));
   EXPECT_FALSE(node_->KeepAlive({.time_ms = now_ms_ - 3000}, [] {}));
   EXPECT_TRUE(node_->KeepAlive({.time_ms = now_ms_ - 3000, .bytes = 8 << 20}, [] {}));
+}
+
+TEST_F(RawNodeTest, CommitIsAliveAsLongAsItsDiskCompletesFsyncs) {
+  node_->Begin(now_ms_ * 1000);
+  const RawNode::Progress began = {.time_ms = now_ms_};
+  fsynced_ms_ = now_ms_ + 5000;
+  now_ms_ = fsynced_ms_ + CommitPipeline::kStallMs - 1;
+  EXPECT_TRUE(node_->KeepAlive(began, [] {}));
+  ++now_ms_;
+  EXPECT_FALSE(node_->KeepAlive(began, [] {}));
 }
 
 TEST_F(RawNodeTest, FullDiskRejectsWritesUntilItHasRoom) {
