@@ -442,7 +442,7 @@ TEST_F(PairClientTest, StaysWhileNoNodeTellsItsShape) {
 
 TEST_F(PairClientTest, OutlastsAFailOverWithTheDefaultOptions) {
   network_.Add(kLost);
-  for (int i = 0; i < 8; ++i) {
+  for (int i = 0; i < 35; ++i) {
     network_.Add(Unavailable("NO_PRIMARY"));
     network_.Add(kRefused, Reach::kNotSent);
   }
@@ -451,9 +451,25 @@ TEST_F(PairClientTest, OutlastsAFailOverWithTheDefaultOptions) {
   EXPECT_GT(network_.time->NowMs() - began_ms, 5000);
 }
 
+TEST_F(PairClientTest, RetriesEvery50MsWhileAFailoverNormallyLastsAndThenBacksOff) {
+  for (int i = 0; i < 62; ++i) network_.Add(Unavailable("NO_PRIMARY"));
+  EXPECT_TRUE(Client(OptionsFor({1}), network_.Environment()).Get("x").ok());
+  std::vector<int64_t> expected(60, 50);
+  expected.insert(expected.end(), {250 + 50, 250 + 100});
+  EXPECT_EQ(network_.time->sleeps_ms, expected);
+}
+
+TEST_F(PairClientTest, KeepsHalfOfFewAttemptsForTheBackoff) {
+  ClientOptions options = OptionsFor({1});
+  options.retry.attempts_max = 6;
+  for (int i = 0; i < 6; ++i) network_.Add(Unavailable("NO_PRIMARY"));
+  EXPECT_EQ(Client(options, network_.Environment()).Get("x").attempts, 6);
+  EXPECT_THAT(network_.time->sleeps_ms, ::testing::ElementsAre(50, 50, 50, 250 + 50, 250 + 100));
+}
+
 TEST_F(PairClientTest, AnUnknownOutcomeNamesAnIdForEitherNode) {
   network_.Add(kLost);
-  for (int i = 0; i < 31; ++i) network_.Add(Unavailable("OUTCOME_UNKNOWN"));
+  for (int i = 0; i < 255; ++i) network_.Add(Unavailable("OUTCOME_UNKNOWN"));
   const auto unknown = pair_.Increment("x", 1);
   EXPECT_EQ(unknown.outcome, Outcome::kUnknown);
   EXPECT_THAT(std::string(unknown.status.message()), ::testing::EndsWith(network_.seen.front().request_id));

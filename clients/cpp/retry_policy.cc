@@ -17,6 +17,10 @@
 namespace lamppost::client {
 namespace {
 
+// Covers a failover with the default options, also without a witness.
+constexpr int64_t kEarlyRetriesMs = 3000;
+constexpr double kEarlyDelayMaxMs = 50;
+
 // A fail-over takes a few seconds, and a call with long delays could miss its end. But a call with much time
 // must not use up its attempts early.
 double BackoffMaxAtPairMs(int64_t remaining_ms) {
@@ -137,7 +141,12 @@ bool RetryPolicy::HasOnlyWaited(const absl::Status& status, Reach reach) const {
          status.code() == absl::StatusCode::kDeadlineExceeded;
 }
 
-int64_t RetryPolicy::NextDelayMs(const absl::Status& status) {
+int64_t RetryPolicy::NextDelayMs(const absl::Status& status, int64_t now_ms) {
+  if (is_at_pair_ && absl::IsUnavailable(status)) {
+    if (!early_end_ms_) early_end_ms_ = now_ms + kEarlyRetriesMs;
+    if (now_ms < *early_end_ms_ && attempts_ <= options_.attempts_max / 2)
+      return static_cast<int64_t>((1 + random_()) / 2 * kEarlyDelayMaxMs);
+  }
   const int64_t jitter_ms = static_cast<int64_t>(random_() * backoff_ms_);
   backoff_ms_ = std::min(backoff_ms_ * options_.backoff_factor, backoff_max_ms_);
   const int64_t server_delay_ms = std::max<int64_t>(0, RetryDelayMs(status).value_or(0));
@@ -205,7 +214,7 @@ RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, in
       has_only_waited || awaits_store || (is_at_pair_ && absl::IsUnavailable(status)) || budget_->OnFailure();
   const int64_t delay_ms =
       has_only_waited ? static_cast<int64_t>(random_() * static_cast<double>(options_.backoff_initial_ms))
-                      : NextDelayMs(status);
+                      : NextDelayMs(status, now_ms);
   const int64_t refusal_end_ms = RefusalEndMs(status, now_ms);
   if (now_ms >= refusal_end_ms) return decision;
   if (deadline_ms_ != kNoDeadline && delay_ms >= deadline_ms_ - now_ms) {

@@ -38,7 +38,8 @@ inline constexpr double kNoRetryBudget = std::numeric_limits<double>::infinity()
 
 struct RetryOptions {
   int64_t attempt_timeout_ms = 2000;
-  int attempts_max = 32;  // Including the first one; at least 1.
+  // Including the first one; at least 1. At a pair, up to half of them are early retries (RetryPolicy).
+  int attempts_max = 256;
   int64_t backoff_initial_ms = 50;
   int64_t backoff_max_ms = 2000;
   double backoff_factor = 2;
@@ -116,7 +117,8 @@ class RetryPolicy {
   int64_t AttemptTimeoutMs(int64_t now_ms) const;
 
   // The nodes are a pair. From now on, a retry leaves a failing node at once, and waits for a failover with
-  // short delays that cost no tokens.
+  // short delays that cost no tokens. These *early retries* are at most 50 ms apart for as long as a failover
+  // normally takes. Afterwards, the backoff begins.
   void NotePair();
 
   // Call exactly one of these two after every attempt.
@@ -132,8 +134,9 @@ class RetryPolicy {
   bool ShouldLeaveNode(const absl::Status& status, Reach reach);
   bool MayRepeat(const absl::Status& status, Reach reach) const;
   bool HasOnlyWaited(const absl::Status& status, Reach reach) const;
-  // Returns the delay that the server has requested, plus exponential backoff with full jitter.
-  int64_t NextDelayMs(const absl::Status& status);
+  // Returns the delay of an early retry. For any other retry, returns the delay that the server has requested,
+  // plus exponential backoff with full jitter.
+  int64_t NextDelayMs(const absl::Status& status, int64_t now_ms);
   // Returns the time limit of a call whose attempts were all refused; kNoDeadline after any other failure.
   int64_t RefusalEndMs(const absl::Status& status, int64_t now_ms);
   std::string WhyNoMoreAttempts() const;
@@ -154,6 +157,7 @@ class RetryPolicy {
   double backoff_max_ms_;
   double backoff_ms_;
   std::optional<int64_t> refusal_end_ms_;  // Unset before the first failure.
+  std::optional<int64_t> early_end_ms_;    // Unset before the first early retry.
 };
 
 // Decides when and where to reopen a broken stream. A series of failures ends with the next response. Each

@@ -25,6 +25,7 @@ namespace {
 
 // The timeout of each call, such as a page of dump, if the command itself has none.
 constexpr int64_t kCallTimeoutMs = 60'000;
+constexpr int kSnapshotAttemptsMax = 32;  // Without --timeout.
 
 Json FailureJson(const Failure& failure) {
   Json error = ErrorJson(failure.status);
@@ -191,6 +192,7 @@ std::unique_ptr<client::SnapshotClient> Context::MakeSnapshotClient(const std::v
   client::ClientOptions options = MakeOptions();
   options.nodes.insert(options.nodes.end(), further.begin(), further.end());
   options.timeout_ms = arguments_.timeout_ms;
+  if (!options.timeout_ms) options.retry.attempts_max = kSnapshotAttemptsMax;
   // A node that refuses is asked for a minute, which must not look like a hang.
   const auto say_why_waiting = [this](const client::AttemptReport& report) {
     constexpr int kQuietAttempts = 4;

@@ -17,6 +17,7 @@ from lamppost._failure import (
     CONDITION_FAILED,
     REPLICAS_PENDING,
     RESULT_UNAVAILABLE,
+    Code,
     Failure,
     Interruption,
     NoFunctions,
@@ -41,6 +42,8 @@ _CATCH_UP_TIMEOUT_S = 0.5
 _SHAPE_TIMEOUT_S = 1.0
 _PAUSE_MIN_S = 0.05
 _PAUSE_MAX_S = 1.0
+# At a pair, the pauses stay short for as long as a failover takes with the default options, also without a witness.
+_EARLY_RETRIES_S = 3.0
 
 
 class Kind(enum.Enum):
@@ -138,6 +141,7 @@ class _Operation:
         self._last_attempts: Dict[Server, int] = {}  # The number of the latest attempt at each server.
         self._round: Set[Server] = set()  # The servers that were tried since the latest pause.
         self._pause_s = _PAUSE_MIN_S
+        self._early_until: Optional[float] = None
         self._has_stayed = False
         self._is_at_pair = False
         self._knows_shape = False
@@ -329,13 +333,21 @@ class _Operation:
             return False
         if isinstance(failure, Interruption) or (failure.concerns_only_this_server and server not in self._round):
             return True
-        wait_s = failure.delay_s + random.uniform(0, self._pause_s)
+        wait_s = self._next_pause_s(failure)
         if not self._may_pass(failure) or wait_s >= self._remaining_s():
             return False
         time.sleep(wait_s)
-        self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
         self._round.clear()
         return True
+
+    def _next_pause_s(self, failure: Failure) -> float:
+        if self._is_at_pair and failure.code == Code.UNAVAILABLE:
+            self._early_until = self._early_until or time.monotonic() + _EARLY_RETRIES_S
+            if time.monotonic() < self._early_until:
+                return random.uniform(_PAUSE_MIN_S / 2, _PAUSE_MIN_S)
+        jitter_s = random.uniform(0, self._pause_s)
+        self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
+        return failure.delay_s + jitter_s
 
     def _may_pass(self, failure: Failure) -> bool:
         if failure.is_from_witness:
