@@ -104,10 +104,16 @@ void BulkWriter::BreakIfStalled() {
     if (context_ != nullptr) context_->TryCancel();
     changed_.notify_all();
   }
-  if (context_ == nullptr || batches_.empty() || stalled_) return;
-  if (client_->time().NowMs() - progress_ms_ < StallMs(options_)) return;
-  stalled_ = true;
-  context_->TryCancel();
+  if (context_ == nullptr || batches_.empty() || !break_cause_.ok()) return;
+  const int64_t waited_ms = client_->time().NowMs() - progress_ms_;
+  if (waited_ms >= StallMs(options_)) {
+    break_cause_ = absl::DeadlineExceededError(
+        absl::StrCat("the node has not responded for ", StallMs(options_), " ms"));
+  } else if (waited_ms >= PrimaryTracker::kUrgentIntervalMs &&
+             client_->tracker().IsReplaced(stream_node_, progress_ms_)) {
+    break_cause_ = NodeReplaced();
+  }
+  if (!break_cause_.ok()) context_->TryCancel();
 }
 
 int64_t BulkWriter::SeriesEndMs(int64_t begin_ms) const {
@@ -143,7 +149,10 @@ bool BulkWriter::Attempt() {
     return HandleStreamEnd(std::move(end), started_us);
   }
   const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(connect_ms);
-  const auto stub = links_[retry_.node()]->Get(deadline, connect_ms);
+  PrimaryTracker& tracker = client_->tracker();
+  retry_.MoveTo(tracker.Choose(retry_.node()));
+  const auto stub = links_[retry_.node()]->Get(deadline, connect_ms,
+                                               tracker.CancelIfReplaced(retry_.node(), started_us / 1000));
   if (stub.ok()) {
     end = RunStream(stub->get());
     links_[retry_.node()]->OnEnd(stub->get(), end.status);
@@ -165,11 +174,12 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     context_ = &context;
+    stream_node_ = retry_.node();
     is_up_ = true;
     is_ready_ = false;
     is_short_ = has_short_streams_;
     is_full_ = false;
-    stalled_ = false;
+    break_cause_ = absl::OkStatus();
     next_ = 0;
     progress_ms_ = client_->time().NowMs();
     if (stopping_) context.TryCancel();
@@ -190,9 +200,8 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
   if (const auto clock = ClockFromTrailers(context)) end.server_clock = clock->counter;
   std::lock_guard<std::mutex> lock(mutex_);
   context_ = nullptr;
-  if (stalled_) {
-    end.status = absl::DeadlineExceededError(
-        absl::StrCat("the node has not responded for ", StallMs(options_), " ms"));
+  if (!break_cause_.ok()) {
+    end.status = break_cause_;
   } else if (end.status.ok() && (is_full_ ? next_ > 0 : !batches_.empty())) {
     end.status = absl::UnavailableError("the node ended the stream");
   } else if (ErrorReason(end.status) == kProxyBodyLimit && !is_short_) {
@@ -218,8 +227,9 @@ void BulkWriter::SendAll(Stream* stream) {
       changed_.wait(lock,
                     [this] { return !is_up_ || MaySendNext() || (finishing_ && next_ == batches_.size()); });
       if (!is_up_) return;
-      is_full_ = has_short_streams_ && stream_bytes > 0 && next_ < batches_.size() &&
-                 stream_bytes + batches_[next_]->bytes > kShortStreamBytesMax;
+      is_full_ = stream_bytes > 0 && next_ < batches_.size() &&
+                 ((has_short_streams_ && stream_bytes + batches_[next_]->bytes > kShortStreamBytesMax) ||
+                  client_->tracker().Choose(stream_node_) != stream_node_);
       if (next_ < batches_.size() && !is_full_) {
         batch = batches_[next_];
         ++next_;
@@ -273,6 +283,7 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
   RetryDecision decision;
   bool over = false;
   Failover failover = Failover::kAlways;
+  const bool is_pair = client_->tracker().is_pair();
   {
     std::lock_guard<std::mutex> lock(mutex_);
     if (!is_cut_short) end_.node = node;
@@ -288,15 +299,17 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
         batch->worst = std::max(batch->worst, is_first ? effect : Effect::kPossible);
       }
       if (is_first && effect == Effect::kDone) batch->done = end.status;
-      if (batch->worst == Effect::kNone || !batch->stays) continue;
-      batch->request.set_retry(true);
-      failover = Failover::kNever;
+      if (batch->worst == Effect::kNone) continue;
+      if (batch->stays || is_pair) batch->request.set_retry(true);
+      if (batch->stays) failover = Failover::kNever;
     }
     // Time without pending batches does not count.
     if (retry_.attempts() == 0) retry_.Begin(SeriesEndMs(progress_ms_));
   }
   if (!over && failover == Failover::kNever && client_->IsPairAfter(end.status, retry_.node()))
     failover = Failover::kAlways;
+  if (is_pair) retry_.NotePair();
+  if (!over && NodeIsInTrouble(end.status)) client_->tracker().OnFailure(retry_.node());
   if (!over) decision = retry_.OnFailure(end.status, end.reach, now_us / 1000, failover);
   const bool again = !over && decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {

@@ -9,6 +9,9 @@
 // had an effect in a cluster. At a pair, these are marked as retries instead. Add blocks while there is no
 // room, so a slow node slows the sender down. A stream without an answer for 10 s counts as broken.
 //
+// In a pair, the writer follows the primary. It finishes its stream at a replica before it moves, and cancels
+// a stream that is waiting at a node which the primary has replaced.
+//
 // A proxy may limit the size of a whole stream. Once a proxy has broken a stream, or a batch could not be
 // sent again through a proxy, the writer therefore starts a new stream after every kShortStreamBytesMax.
 //
@@ -106,8 +109,8 @@ class BulkWriter {
   // Appends the note to the status's message. The caller holds mutex_.
   void Fail(const absl::Status& last, const std::string& note);
   int64_t SeriesEndMs(int64_t begin_ms) const;
-  // Cancels a stream without answers. Fails all batches once the time limit of GiveUpIn has passed. The
-  // caller holds mutex_.
+  // Cancels a stream without answers, or at a replaced node. Fails all batches once the time limit of
+  // GiveUpIn has passed. The caller holds mutex_.
   void BreakIfStalled();
 
   Client* const client_;
@@ -127,12 +130,13 @@ class BulkWriter {
   int64_t give_up_ms_ = kNoDeadline;
   int64_t progress_ms_ = 0;                 // Time of the latest answer, or of the first pending batch.
   grpc::ClientContext* context_ = nullptr;  // Of the current stream.
+  size_t stream_node_ = 0;                  // Of the current stream.
   bool is_up_ = false;                      // The current stream accepts batches.
   bool is_ready_ = false;           // The current stream has answered a batch that stays with its node.
   bool has_short_streams_ = false;  // See kShortStreamBytesMax.
   bool is_short_ = false;           // The current stream has been short from its start.
-  bool is_full_ = false;            // The current stream is short, and has no room for the next batch.
-  bool stalled_ = false;
+  bool is_full_ = false;            // The next batch needs a new stream: a short one, or one at the primary.
+  absl::Status break_cause_;        // Why BreakIfStalled has cancelled the current stream; OK if it has not.
   bool finishing_ = false;
   bool stopping_ = false;
   bool ended_ = false;

@@ -249,10 +249,11 @@ bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperatio
 }
 
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment,
-                                      ProbeFn probe, ShapeFn ask_shape) {
+                                      ProbeFn probe, ShapeFn ask_shape, PrimaryTracker* tracker) {
   ConnectionOptions connection;
   connection.probe = std::move(probe);
   connection.ask_shape = std::move(ask_shape);
+  connection.tracker = tracker;
   for (const Address& address : options.nodes) connection.nodes.push_back(address.HostPort());
   connection.timeout_ms = options.timeout_ms;
   connection.retry = options.retry;
@@ -338,8 +339,10 @@ Client::Client(ClientOptions options, ClientEnvironment environment)
     : options_(std::move(options)),
       environment_(std::move(environment)),
       session_(options_.session),
+      tracker_(options_.nodes.size(), std::bind_front(&Client::AskStatus, this), environment_.time,
+               environment_.start_thread),
       connection_(ConnectionOptionsOf(options_, environment_, std::bind_front(&Client::ProbeNode, this),
-                                      std::bind_front(&Client::AskShape, this))) {
+                                      std::bind_front(&Client::AskShape, this), &tracker_)) {
   for (const Address& address : options_.nodes) {
     stubs_.push_back(environment_.stub_factory ? environment_.stub_factory(address)
                                                : MakeGrpcNodeStub(address, options_.credentials));
@@ -351,22 +354,32 @@ absl::Status Client::ProbeNode(size_t node, Probe probe, int64_t timeout_ms) {
   request.set_key("lamppost-probe");  // Any key will do.
   if (probe == Probe::kHasCaughtUp) *request.mutable_session() = seen_elsewhere_.Get();
   v1::GetResponse response;
-  return stubs_[node]->Get(request, timeout_ms, &response).status;
+  const AttemptLimit limit{timeout_ms, tracker_.CancelIfReplaced(node, time().NowMs())};
+  return stubs_[node]->Get(request, limit, &response).status;
+}
+
+absl::StatusOr<v1::StatusResponse> Client::AskStatus(size_t node, int64_t timeout_ms,
+                                                     const CancelCheck& should_cancel) {
+  v1::StatusResponse response;
+  const absl::Status status =
+      stubs_[node]->Status(v1::StatusRequest(), {timeout_ms, should_cancel}, &response).status;
+  if (!status.ok()) return status;
+  return response;
 }
 
 Shape Client::AskShape(size_t node, int64_t timeout_ms) {
-  v1::StatusResponse response;
-  if (!stubs_[node]->Status(v1::StatusRequest(), timeout_ms, &response).status.ok()) return Shape::kUnknown;
-  if (response.shape() == v1::SHAPE_WITNESS) return Shape::kWitness;
-  return response.shape() == v1::SHAPE_PAIR ? Shape::kPair : Shape::kCluster;
+  const absl::StatusOr<v1::StatusResponse> response = AskStatus(node, timeout_ms, /*should_cancel=*/{});
+  if (!response.ok()) return Shape::kUnknown;
+  if (response->shape() == v1::SHAPE_WITNESS) return Shape::kWitness;
+  return response->shape() == v1::SHAPE_PAIR ? Shape::kPair : Shape::kCluster;
 }
 
 // Returns false if the node refuses the question, as for a caller without the role read.
-absl::StatusOr<bool> Client::HasWitness(size_t node, int64_t timeout_ms) {
+absl::StatusOr<bool> Client::HasWitness(size_t node, const AttemptLimit& limit) {
   constexpr int64_t kAnswerAgeMaxMs = 5000;  // An operator can add or remove the witness.
   if (time().NowMs() < witness_known_until_ms_) return has_witness_.load();
   v1::StatusResponse response;
-  const absl::Status status = stubs_[node]->Status(v1::StatusRequest(), timeout_ms, &response).status;
+  const absl::Status status = stubs_[node]->Status(v1::StatusRequest(), limit, &response).status;
   if (NodeIsInTrouble(status)) return status;
   if (response.shape() == v1::SHAPE_WITNESS) return false;  // It refuses the write, too.
   has_witness_ = response.pair().has_witness();
@@ -381,7 +394,10 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
   constexpr bool kIsWrite = requires {
     request->retry();
   };
+  const int64_t began_ms = time().NowMs();
   CallEnd end = connection_.Call(spec, [&](size_t node, uint64_t clock, int64_t timeout_ms) {
+    AttemptLimit limit{timeout_ms};
+    if (spec.target == Target::kPrimary) limit.should_cancel = tracker_.CancelIfReplaced(node, began_ms);
     request->mutable_clock()->set_counter(clock);
     if (session_ != nullptr) SetSession(*session_, request);
     if constexpr (kIsWrite) {
@@ -389,14 +405,14 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
         request->set_request_id(RequestIdAt(spec.request_id, options_.nodes[node].HostPort()));
       if (spec.kind == CallKind::kResumedWrite && !request->retry()) {
         const int64_t end_ms = time().NowMs() + timeout_ms;
-        const absl::StatusOr<bool> has_witness = HasWitness(node, timeout_ms);
+        const absl::StatusOr<bool> has_witness = HasWitness(node, limit);
         if (!has_witness.ok()) return AttemptEnd{has_witness.status(), Reach::kNotSent};
         request->set_retry(*has_witness);
-        timeout_ms = std::max<int64_t>(1, end_ms - time().NowMs());
+        limit.timeout_ms = std::max<int64_t>(1, end_ms - time().NowMs());
       }
     }
     result->response.Clear();
-    AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
+    AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, limit, &result->response);
     if constexpr (std::is_same_v<Request, v1::StatusRequest>) {
       if (result->response.shape() == v1::SHAPE_WITNESS && stubs_.size() > 1)
         end.status = WitnessRefusal(options_.nodes[node].HostPort());
@@ -417,11 +433,13 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
 
 template <typename Request, typename Response>
 Result<Response> Client::Read(absl::string_view method, StubMethod<Request, Response> stub_method,
-                              Request request, const CallOptions& call) {
+                              Request request, const CallOptions& call, Target target) {
   Result<Response> result;
   result.status = Check(request);
   if (!result.ok()) return result;
-  Run<Request, Response>({method, CallKind::kRead, "", call.timeout_ms}, stub_method, &request, &result);
+  CallSpec spec{method, CallKind::kRead, "", call.timeout_ms};
+  spec.target = target;
+  Run<Request, Response>(spec, stub_method, &request, &result);
   return result;
 }
 
@@ -437,6 +455,7 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
   request.set_request_id(result.request_id);
   request.set_replicas(call.replicas);
   CallSpec spec{method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms};
+  spec.target = Target::kPrimary;
   if (!call.request_id.empty()) spec.kind = CallKind::kResumedWrite;
   if (RequestStaysWithItsNode(request))
     spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
@@ -596,6 +615,10 @@ Result<v1::ScanResponse> Client::Scan(v1::ScanRequest request, const CallOptions
 }
 
 Result<v1::StatusResponse> Client::Status(const CallOptions& call) {
+  return Read("Status", &NodeStub::Status, v1::StatusRequest(), call, Target::kListedNode);
+}
+
+Result<v1::StatusResponse> Client::StatusOfServingNode(const CallOptions& call) {
   return Read("Status", &NodeStub::Status, v1::StatusRequest(), call);
 }
 

@@ -31,6 +31,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "clients/cpp/grpc_stubs.h"
+#include "clients/cpp/primary_tracker.h"
 #include "clients/cpp/request_id.h"
 #include "clients/cpp/retry.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
@@ -70,6 +71,7 @@ struct ClientOptions {
   std::shared_ptr<grpc::ChannelCredentials> credentials;
   // The nodes, in order of preference; at least one. When a node fails, calls move on to the next node. They
   // return to a preferred node about 5 s after that node has caught up with everything this client has seen.
+  // In a pair, calls on keys follow the primary instead, if the user has the role read.
   std::vector<Address> nodes;
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 10'000;
@@ -86,7 +88,8 @@ struct ClientEnvironment {
   std::shared_ptr<TimeSource> time = std::make_shared<SteadyTimeSource>();
   RandomSource random = MakeRandomSource();
   std::function<std::string()> mint_request_id = MintRequestId;
-  NodeStubFactory stub_factory;  // Only for Client. Empty: MakeGrpcNodeStub.
+  NodeStubFactory stub_factory;                        // Only for Client. Empty: MakeGrpcNodeStub.
+  ThreadStarter start_thread = StartBackgroundThread;  // Only for Client.
 };
 
 // Options of a single call.
@@ -105,7 +108,7 @@ struct CallOptions {
   // If you set request_id, an increment or a conditional write may be a retry, so in a cluster it goes to
   // only one node. That is this node (host:port) if it is set; otherwise the node that an id from
   // Result::request_id identifies; otherwise the first node. The call fails with NODE_UNKNOWN if that node is
-  // not in the client's list. In a pair, the call starts on that node but may move to the other node.
+  // not in the client's list. In a pair, the call may go to either node.
   std::string node = {};
   // For writes to a single key: the write fails with FAILED_PRECONDITION (CONDITION_FAILED) unless the
   // condition holds on the responding node. In a cluster, a condition is not a lock: the same write can
@@ -178,6 +181,10 @@ void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 // effect once, and return the first result. Without a witness, the outcome may stay unknown until both nodes
 // are in sync.
 //
+// With the addresses of both nodes of a pair, the client asks for their roles in the background, and sends
+// calls on keys to the primary. If an attempt is still waiting when the other node becomes the primary with
+// the witness's consent, the client cancels the attempt, and retries it on that node.
+//
 // A retry never returns another value or count than the attempt that took effect. If the node cannot
 // reproduce that result, the call fails with Outcome::kResultUnavailable, although the write is done. This
 // concerns GetAndExpire, and in a cluster also an UpdateMap or UpdateSet whose retry reaches another node.
@@ -224,8 +231,11 @@ class Client {
   Result<v1::WriteResponse> Write(std::vector<v1::WriteOperation> operations, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock. ScanIterator returns all pages.
   Result<v1::ScanResponse> Scan(v1::ScanRequest request, const CallOptions& call = {});
-  // Returns the status of a witness only if the client has no other address.
+  // Returns the status of the first node that responds, regardless of its role. Returns the status of a
+  // witness only if the client has no other address.
   Result<v1::StatusResponse> Status(const CallOptions& call = {});
+  // Like Status, but goes to the same node as a call on keys.
+  Result<v1::StatusResponse> StatusOfServingNode(const CallOptions& call = {});
 
   // The client's session, or an empty one if the client has none.
   v1::Session session() const { return session_ == nullptr ? v1::Session() : session_->Get(); }
@@ -237,6 +247,7 @@ class Client {
   const ClientOptions& options() const { return options_; }
   const ClientEnvironment& environment() const { return environment_; }
   ClientClock* mutable_clock() { return &connection_.clock(); }
+  PrimaryTracker& tracker() { return tracker_; }
   // As in Connection.
   bool IsPairAfter(const absl::Status& failure, size_t node) {
     return connection_.IsPairAfter(failure, node);
@@ -244,11 +255,11 @@ class Client {
 
  private:
   template <typename Request, typename Response>
-  using StubMethod = AttemptEnd (NodeStub::*)(const Request&, int64_t, Response*);
+  using StubMethod = AttemptEnd (NodeStub::*)(const Request&, const AttemptLimit&, Response*);
 
   template <typename Request, typename Response>
   Result<Response> Read(absl::string_view method, StubMethod<Request, Response> stub_method, Request request,
-                        const CallOptions& call);
+                        const CallOptions& call, Target target = Target::kPrimary);
   template <typename Request, typename Response>
   Result<Response> Change(absl::string_view method, StubMethod<Request, Response> stub_method,
                           Request request, const CallOptions& call);
@@ -259,7 +270,10 @@ class Client {
            Result<Response>* result);
   absl::Status ProbeNode(size_t node, Probe probe, int64_t timeout_ms);
   Shape AskShape(size_t node, int64_t timeout_ms);
-  absl::StatusOr<bool> HasWitness(size_t node, int64_t timeout_ms);
+  absl::StatusOr<bool> HasWitness(size_t node, const AttemptLimit& limit);
+  // Makes one attempt, which is no Lamport event.
+  absl::StatusOr<v1::StatusResponse> AskStatus(size_t node, int64_t timeout_ms,
+                                               const CancelCheck& should_cancel);
 
   const ClientOptions options_;
   const ClientEnvironment environment_;
@@ -268,6 +282,7 @@ class Client {
   std::vector<std::unique_ptr<NodeStub>> stubs_;  // In the order of the connection's nodes.
   std::atomic<bool> has_witness_{false};
   std::atomic<int64_t> witness_known_until_ms_{0};
+  PrimaryTracker tracker_;  // Its threads use stubs_.
   Connection connection_;
 };
 
@@ -319,7 +334,8 @@ bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperatio
 
 // Returns the options of the connection to the nodes.
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment,
-                                      ProbeFn probe = {}, ShapeFn ask_shape = nullptr);
+                                      ProbeFn probe = {}, ShapeFn ask_shape = nullptr,
+                                      PrimaryTracker* tracker = nullptr);
 
 // Checks that text can be sent: returns INVALID_ARGUMENT with this reason if it is not UTF-8. `what` names
 // the text in the message, for example "the address".

@@ -564,7 +564,7 @@ TEST_F(PairClientTest, FailsAtOnceIfEveryAddressIsAWitness) {
 
 TEST_F(PairClientTest, AWitnessDoesNotHideTheErrorOfANode) {
   network_.witnesses = {2};
-  for (int i = 0; i < 16; ++i) network_.Add(kRefused, Reach::kNotSent);
+  for (int i = 0; i < RetryOptions().attempts_max / 2; ++i) network_.Add(kRefused, Reach::kNotSent);
   EXPECT_EQ(ErrorReason(pair_.Get("x", {.timeout_ms = 1'000'000}).status), "NOT_CONNECTED");
 }
 
@@ -645,7 +645,7 @@ TEST_F(ClientTest, GetJoinsThePagesOfASetWithinOneTimeout) {
   const auto all = client_.Get("x", {.timeout_ms = 1000});
   EXPECT_THAT(all.response.value().set().members(), ::testing::ElementsAre("a", "b"));
   EXPECT_EQ(all.response.next_page_token(), "");
-  EXPECT_LE(network_.seen.back().timeout_ms, 100);
+  EXPECT_LE(network_.seen.back().limit.timeout_ms, 100);
   add_page("second", "a", "second");
   EXPECT_EQ(ErrorReason(client_.Get("x").status), "BAD_PAGE_TOKEN");
   network_.value_pages.erase("second");
@@ -824,7 +824,7 @@ TEST_F(ScanIteratorTest, AppliesTheTimeoutToTheWholeScan) {
   ScanIterator scan(&client_, {}, 1000);
   EXPECT_THAT(Keys(&scan), ElementsAre("a", "b"));
   EXPECT_EQ(scan.end().status.code(), absl::StatusCode::kDeadlineExceeded);
-  EXPECT_EQ(network_.seen[1].timeout_ms, 400);
+  EXPECT_EQ(network_.seen[1].limit.timeout_ms, 400);
 }
 
 }  // namespace

@@ -23,53 +23,93 @@ class GrpcNodeStub final : public NodeStub {
   GrpcNodeStub(const Address& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials)
       : link_(address, credentials) {}
 
-  AttemptEnd Put(const v1::PutRequest& request, int64_t timeout_ms, v1::PutResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Put, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+  AttemptEnd Put(const v1::PutRequest& request, const AttemptLimit& limit,
+                 v1::PutResponse* response) override {
+    return Attempt(&Stub::Put, &Stub::AsyncPut, request, limit, response, AfterTimeout::kKeepConnection);
   }
-  AttemptEnd Get(const v1::GetRequest& request, int64_t timeout_ms, v1::GetResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Get, request, timeout_ms, response);
+  AttemptEnd Get(const v1::GetRequest& request, const AttemptLimit& limit,
+                 v1::GetResponse* response) override {
+    return Attempt(&Stub::Get, &Stub::AsyncGet, request, limit, response);
   }
-  AttemptEnd Delete(const v1::DeleteRequest& request, int64_t timeout_ms,
+  AttemptEnd Delete(const v1::DeleteRequest& request, const AttemptLimit& limit,
                     v1::DeleteResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Delete, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+    return Attempt(&Stub::Delete, &Stub::AsyncDelete, request, limit, response,
+                   AfterTimeout::kKeepConnection);
   }
-  AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
+  AttemptEnd Increment(const v1::IncrementRequest& request, const AttemptLimit& limit,
                        v1::IncrementResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Increment, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+    return Attempt(&Stub::Increment, &Stub::AsyncIncrement, request, limit, response,
+                   AfterTimeout::kKeepConnection);
   }
-  AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms,
+  AttemptEnd Expire(const v1::ExpireRequest& request, const AttemptLimit& limit,
                     v1::ExpireResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Expire, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+    return Attempt(&Stub::Expire, &Stub::AsyncExpire, request, limit, response,
+                   AfterTimeout::kKeepConnection);
   }
-  AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
+  AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, const AttemptLimit& limit,
                        v1::UpdateMapResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::UpdateMap, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+    return Attempt(&Stub::UpdateMap, &Stub::AsyncUpdateMap, request, limit, response,
+                   AfterTimeout::kKeepConnection);
   }
-  AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
+  AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, const AttemptLimit& limit,
                        v1::UpdateSetResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::UpdateSet, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+    return Attempt(&Stub::UpdateSet, &Stub::AsyncUpdateSet, request, limit, response,
+                   AfterTimeout::kKeepConnection);
   }
-  AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Scan, request, timeout_ms, response);
+  AttemptEnd Scan(const v1::ScanRequest& request, const AttemptLimit& limit,
+                  v1::ScanResponse* response) override {
+    return Attempt(&Stub::Scan, &Stub::AsyncScan, request, limit, response);
   }
-  AttemptEnd Write(const v1::WriteRequest& request, int64_t timeout_ms,
+  AttemptEnd Write(const v1::WriteRequest& request, const AttemptLimit& limit,
                    v1::WriteResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Write, request, timeout_ms, response,
-                       AfterTimeout::kKeepConnection);
+    return Attempt(&Stub::Write, &Stub::AsyncWrite, request, limit, response, AfterTimeout::kKeepConnection);
   }
-  AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
+  AttemptEnd Status(const v1::StatusRequest& request, const AttemptLimit& limit,
                     v1::StatusResponse* response) override {
-    return AttemptOver(&link_, &v1::KvService::Stub::Status, request, timeout_ms, response);
+    return Attempt(&Stub::Status, &Stub::AsyncStatus, request, limit, response);
   }
 
  private:
-  ReadyLink<v1::KvService::Stub> link_;
+  using Stub = v1::KvService::Stub;
+  template <typename Request, typename Response>
+  using Method = grpc::Status (Stub::*)(grpc::ClientContext*, const Request&, Response*);
+  template <typename Request, typename Response>
+  using AsyncMethod = std::unique_ptr<grpc::ClientAsyncResponseReader<Response>> (Stub::*)(
+      grpc::ClientContext*, const Request&, grpc::CompletionQueue*);
+
+  // Like AttemptOver, but an attempt with a CancelCheck uses the asynchronous method, so that this thread can
+  // call the check while it waits.
+  template <typename Request, typename Response>
+  AttemptEnd Attempt(Method<Request, Response> method, AsyncMethod<Request, Response> async_method,
+                     const Request& request, const AttemptLimit& limit, Response* response,
+                     AfterTimeout after_timeout = AfterTimeout::kReconnect) {
+    if (!limit.should_cancel)
+      return AttemptOver(&link_, method, request, limit.timeout_ms, response, after_timeout);
+    const WallDeadline deadline(std::chrono::system_clock::now() +
+                                std::chrono::milliseconds(limit.timeout_ms));
+    const absl::StatusOr<std::shared_ptr<Stub>> stub =
+        link_.Get(deadline.Get(), limit.timeout_ms, limit.should_cancel);
+    if (!stub.ok()) return {stub.status(), Reach::kNotSent};
+    grpc::CompletionQueue queue;
+    grpc::ClientContext context;
+    context.set_deadline(deadline.Get());
+    grpc::Status status;
+    const auto call = ((**stub).*async_method)(&context, request, &queue);
+    call->Finish(response, &status, /*tag=*/this);
+    bool ok = false;
+    const WaitEnd wait =
+        AwaitOperation(&queue, &context, std::nullopt, limit.should_cancel, kCancelCheckInterval, &ok);
+    // Unlike the blocking method, the asynchronous one reports OK for a missing or invalid response.
+    if (status.ok() && (!ok || !response->has_clock()))
+      status = grpc::Status(grpc::StatusCode::INTERNAL, "the response is missing or invalid");
+    AttemptEnd end = EndOf(status, context, *response);
+    if (after_timeout == AfterTimeout::kReconnect || !absl::IsDeadlineExceeded(end.status))
+      link_.OnEnd(stub->get(), end.status);
+    if (wait == WaitEnd::kCancelled && absl::IsCancelled(end.status)) end.status = NodeReplaced();
+    return end;
+  }
+
+  ReadyLink<Stub> link_;
 };
 
 // The reason for a failed connection, recognised by a part of gRPC's message.
@@ -149,7 +189,9 @@ grpc::ChannelArguments LinkArguments(int receive_bytes_max) {
 }
 
 absl::Status WaitUntilReady(grpc::Channel* channel, absl::string_view name,
-                            std::chrono::system_clock::time_point deadline, int64_t timeout_ms) {
+                            std::chrono::system_clock::time_point deadline, int64_t timeout_ms,
+                            const CancelCheck& should_cancel) {
+  const WallDeadline end(deadline);
   while (true) {
     const grpc_connectivity_state state = channel->GetState(/*try_to_connect=*/true);
     if (state == GRPC_CHANNEL_READY) return absl::OkStatus();
@@ -161,11 +203,39 @@ absl::Status WaitUntilReady(grpc::Channel* channel, absl::string_view name,
                     absl::StrCat("cannot connect to ", name, message.empty() ? "" : ": ", message));
       return cause.kind == Cause::Kind::kRefusal ? AsRefusal(std::move(status)) : status;
     }
-    if (!channel->WaitForStateChange(state, deadline)) {
+    const auto check_at = std::chrono::system_clock::now() + kCancelCheckInterval;
+    if (should_cancel && check_at < end.Get()) {
+      if (!channel->WaitForStateChange(state, check_at) && should_cancel()) return NodeReplaced();
+    } else if (!channel->WaitForStateChange(state, end.Get())) {
       return MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected,
                        absl::StrCat("cannot connect to ", name, " within ", timeout_ms, " ms"));
     }
   }
+}
+
+WaitEnd AwaitOperation(grpc::CompletionQueue* queue, grpc::ClientContext* context,
+                       std::optional<int64_t> timeout_ms, const CancelCheck& should_cancel,
+                       std::chrono::milliseconds check_interval, bool* ok) {
+  using Steady = std::chrono::steady_clock;
+  const Steady::time_point end =
+      timeout_ms ? Steady::now() + std::chrono::milliseconds(*timeout_ms) : Steady::time_point::max();
+  void* tag = nullptr;
+  WaitEnd result = WaitEnd::kCompleted;
+  while (result == WaitEnd::kCompleted) {
+    const Steady::duration slice = std::min<Steady::duration>(
+        end - Steady::now(), should_cancel ? check_interval : std::chrono::hours(1));
+    if (queue->AsyncNext(&tag, ok, std::chrono::system_clock::now() + slice) !=
+        grpc::CompletionQueue::TIMEOUT)
+      return result;
+    if (Steady::now() >= end) {
+      result = WaitEnd::kTimedOut;
+    } else if (should_cancel && should_cancel()) {
+      result = WaitEnd::kCancelled;
+    }
+  }
+  context->TryCancel();
+  queue->Next(&tag, ok);
+  return result;
 }
 
 absl::Status StatusOfRpc(const grpc::Status& rpc_status) {

@@ -24,6 +24,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "clients/cpp/primary_tracker.h"
 #include "clients/cpp/resolver.h"
 #include "clients/cpp/retry.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
@@ -35,30 +36,42 @@ namespace lamppost::client {
 
 namespace v1 = ::lamppost::kv::v1;
 
+// How long an attempt may wait.
+struct AttemptLimit {
+  int64_t timeout_ms = 0;
+  CancelCheck should_cancel = {};  // Once it returns true, the attempt ends with NodeReplaced.
+};
+
+// How often an attempt calls its CancelCheck.
+inline constexpr std::chrono::milliseconds kCancelCheckInterval{25};
+
 // Makes single attempts at one node for the retry loop. MakeGrpcNodeStub creates the real implementation;
 // tests use scripted ones.
 //
-// Calls block until there is an answer or timeout_ms has passed, and are never retried here. Implementations
+// Calls block until there is an answer or the limit is reached, and are never retried here. Implementations
 // must be thread-safe.
 class NodeStub {
  public:
   virtual ~NodeStub() = default;
-  virtual AttemptEnd Put(const v1::PutRequest& request, int64_t timeout_ms, v1::PutResponse* response) = 0;
-  virtual AttemptEnd Get(const v1::GetRequest& request, int64_t timeout_ms, v1::GetResponse* response) = 0;
-  virtual AttemptEnd Delete(const v1::DeleteRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd Put(const v1::PutRequest& request, const AttemptLimit& limit,
+                         v1::PutResponse* response) = 0;
+  virtual AttemptEnd Get(const v1::GetRequest& request, const AttemptLimit& limit,
+                         v1::GetResponse* response) = 0;
+  virtual AttemptEnd Delete(const v1::DeleteRequest& request, const AttemptLimit& limit,
                             v1::DeleteResponse* response) = 0;
-  virtual AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd Increment(const v1::IncrementRequest& request, const AttemptLimit& limit,
                                v1::IncrementResponse* response) = 0;
-  virtual AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd Expire(const v1::ExpireRequest& request, const AttemptLimit& limit,
                             v1::ExpireResponse* response) = 0;
-  virtual AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, const AttemptLimit& limit,
                                v1::UpdateMapResponse* response) = 0;
-  virtual AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, const AttemptLimit& limit,
                                v1::UpdateSetResponse* response) = 0;
-  virtual AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) = 0;
-  virtual AttemptEnd Write(const v1::WriteRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd Scan(const v1::ScanRequest& request, const AttemptLimit& limit,
+                          v1::ScanResponse* response) = 0;
+  virtual AttemptEnd Write(const v1::WriteRequest& request, const AttemptLimit& limit,
                            v1::WriteResponse* response) = 0;
-  virtual AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
+  virtual AttemptEnd Status(const v1::StatusRequest& request, const AttemptLimit& limit,
                             v1::StatusResponse* response) = 0;
 };
 
@@ -82,9 +95,11 @@ std::shared_ptr<grpc::Channel> OpenChannel(const std::string& target, const grpc
                                            const std::shared_ptr<grpc::ChannelCredentials>& credentials);
 
 // Blocks until the channel is connected. Returns UNAVAILABLE (NOT_CONNECTED) at once if all connections are
-// refused, otherwise at the deadline. `name` and timeout_ms are for the message.
+// refused, otherwise at the deadline. `name` and timeout_ms are for the message. Returns NodeReplaced if
+// should_cancel ends the wait.
 absl::Status WaitUntilReady(grpc::Channel* channel, absl::string_view name,
-                            std::chrono::system_clock::time_point deadline, int64_t timeout_ms);
+                            std::chrono::system_clock::time_point deadline, int64_t timeout_ms,
+                            const CancelCheck& should_cancel = {});
 
 // Returns the status of an RPC in the terms of the retry loop. A proxy reports a lost server with many codes;
 // all of them become UNAVAILABLE (see IsProxyFailure). HTTP status 413 becomes RESOURCE_EXHAUSTED with the
@@ -143,8 +158,10 @@ class ReadyLink {
             Resolver(std::vector<Address>{address})) {}
 
   // Returns the stubs on a connected channel. If the deadline passes before the reason for a failure is
-  // known, returns the error of the previous attempt, if it failed.
-  absl::StatusOr<std::shared_ptr<Stubs>> Get(Deadline deadline, int64_t timeout_ms) {
+  // known, returns the error of the previous attempt, if it failed. Returns NodeReplaced if should_cancel
+  // ends the wait.
+  absl::StatusOr<std::shared_ptr<Stubs>> Get(Deadline deadline, int64_t timeout_ms,
+                                             const CancelCheck& should_cancel = {}) {
     const WallDeadline end(deadline);
     bool has_opened = false;
     while (true) {
@@ -157,7 +174,8 @@ class ReadyLink {
         has_opened = true;
       }
       const Deadline until = std::min(deadline, Now() + kNameCheckInterval);
-      const absl::Status ready = WaitUntilReady(link->channel.get(), name_, until, timeout_ms);
+      const absl::Status ready = WaitUntilReady(link->channel.get(), name_, until, timeout_ms, should_cancel);
+      if (IsFromPair(ready)) return ready;  // Cancelled.
       if (ready.ok()) {
         Remember(link.get(), ready);
         return StubsOf(link);
@@ -300,6 +318,14 @@ AttemptEnd AttemptOver(ReadyLink<Stub>* link,
   return end;
 }
 
+enum class WaitEnd { kCompleted, kTimedOut, kCancelled };
+
+// Waits for the only pending operation of the queue, and sets *ok to its result. If the timeout passes or
+// should_cancel returns true, first cancels the RPC. timeout_ms: unset if the RPC has its own deadline.
+WaitEnd AwaitOperation(grpc::CompletionQueue* queue, grpc::ClientContext* context,
+                       std::optional<int64_t> timeout_ms, const CancelCheck& should_cancel,
+                       std::chrono::milliseconds check_interval, bool* ok);
+
 // Reads a stream with a time limit for each message. Call Finish once, at the end.
 template <typename Message>
 class StreamReader {
@@ -325,10 +351,10 @@ class StreamReader {
     }
   }
 
-  // Returns false at the end of the stream.
-  bool Read(Message* message) {
+  // Returns false at the end of the stream. Calls should_cancel every 100 ms while it waits.
+  bool Read(Message* message, const CancelCheck& should_cancel = {}) {
     reader_->Read(message, this);
-    return Await();
+    return Await(should_cancel);
   }
   // Returns the stream's status, or DEADLINE_EXCEEDED if no message arrived in time.
   grpc::Status Finish() {
@@ -349,14 +375,12 @@ class StreamReader {
   }
 
   // Waits for the current operation. Cancels the stream if that takes longer than silence_ms_.
-  bool Await() {
-    void* tag;
+  bool Await(const CancelCheck& should_cancel = {}) {
+    constexpr std::chrono::milliseconds kIdleCheckInterval{100};
     bool ok = false;
-    if (queue_.AsyncNext(&tag, &ok, In(silence_ms_)) == grpc::CompletionQueue::TIMEOUT) {
-      timed_out_ = true;
-      context_.TryCancel();
-      queue_.Next(&tag, &ok);
-    }
+    const WaitEnd end =
+        AwaitOperation(&queue_, &context_, silence_ms_, should_cancel, kIdleCheckInterval, &ok);
+    if (end == WaitEnd::kTimedOut) timed_out_ = true;
     return ok;
   }
 

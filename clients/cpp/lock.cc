@@ -288,7 +288,7 @@ absl::Status Lock::Acquire() {
 }
 
 absl::Status Lock::CheckExactness() {
-  const Result<v1::StatusResponse> result = client_->Status();
+  const Result<v1::StatusResponse> result = client_->StatusOfServingNode();
   if (!result.ok()) return result.status;
   const v1::StatusResponse& node = result.response;
   cluster_id_ = node.cluster_id();

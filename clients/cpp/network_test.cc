@@ -56,7 +56,8 @@ class ProxiedNode final : public v1::KvService::Service {
 
   grpc::Status Get(grpc::ServerContext*, const v1::GetRequest*, v1::GetResponse*) override { return Next(); }
   grpc::Status Increment(grpc::ServerContext* context, const v1::IncrementRequest*,
-                         v1::IncrementResponse*) override {
+                         v1::IncrementResponse* response) override {
+    response->mutable_clock();
     incrementing_peers_.insert(context->peer());
     return Next();
   }

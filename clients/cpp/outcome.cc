@@ -103,6 +103,11 @@ bool IsFromPair(const absl::Status& status) {
          reason == reasons::kOutcomeUnknown;
 }
 
+absl::Status NodeReplaced() {
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kPrimaryLost,
+                   "the node has not responded, and the other node is the primary");
+}
+
 bool IsFromWitness(const absl::Status& status) {
   return ErrorReason(status) == reasons::kNodeIsWitness;
 }

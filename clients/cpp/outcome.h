@@ -67,6 +67,10 @@ bool NodeIsInTrouble(const absl::Status& status);
 // Whether only a node of a pair gives this error.
 bool IsFromPair(const absl::Status& status);
 
+// Returns UNAVAILABLE (PRIMARY_LOST) for an attempt that the client has cancelled, because another node has
+// become the primary. If the attempt was sent, it may have had an effect.
+absl::Status NodeReplaced();
+
 // Whether the address belongs to a witness. The call has had no effect there, and neither has an earlier one.
 bool IsFromWitness(const absl::Status& status);
 // Returns such an error for a witness that has answered Status. `node`: its host:port.

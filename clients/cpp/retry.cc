@@ -38,13 +38,15 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
   if (has_reached_server_) retry_options.refusal_timeout_ms.reset();  // The server may be restarting.
   const int64_t deadline_ms = DeadlineMs(timeout_ms, started_ms);
   RetryPolicy policy(retry_options, spec.kind, deadline_ms, &budget_, options_.random, options_.nodes.size());
-  size_t node = spec.failover == Failover::kNever ? spec.node : FirstNode(deadline_ms);
+  size_t node = FirstNode(spec, deadline_ms);
   CallEnd call;
   call.status =
       MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "no time is left for an attempt");
   Effect worst = EffectOf(spec.kind, Reach::kNotSent, call.status);
   size_t id_node = node;
+  const bool follows_primary = spec.target == Target::kPrimary;
   while (true) {
+    if (follows_primary) node = options_.tracker->Choose(node);
     const int64_t start_us = time.NowUs();
     const int64_t attempt_timeout_ms = policy.AttemptTimeoutMs(start_us / 1000);
     if (attempt_timeout_ms <= 0) {
@@ -71,7 +73,7 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     const bool is_bound = spec.failover == Failover::kNever ||
                           (spec.failover == Failover::kWithoutEffect && worst != Effect::kNone);
     const bool is_pair = is_bound || IsFromPair(end.status) ? IsPairAfter(end.status, node, deadline_ms)
-                                                            : shape_ == Shape::kPair;
+                                                            : KnownShape() == Shape::kPair;
     // A pair keeps such an error for the id. So no earlier attempt has taken effect, and none can do so
     // later.
     if (is_pair && IsDecidedByData(end.status)) worst = Effect::kNone;
@@ -80,11 +82,14 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     if (end.status.ok()) {
       policy.OnSuccess();
       if (call.attempts > 0 && node < current_) current_ = node;  // The node has recovered.
+      if (follows_primary) serving_ = node;
     } else {
       if (is_pair) policy.NotePair();
       decision = policy.OnFailure(end.status, end.reach, time.NowMs());
       if (spec.failover != Failover::kAlways && !is_pair && end.reach == Reach::kSent)
         decision = UnlessDiverted(std::move(decision), end.status);
+      if (follows_primary && NodeIsInTrouble(end.status) && options_.tracker->IsReplaced(node, started_ms))
+        decision.delay_ms = 0;
     }
     const bool retry = decision.action == RetryDecision::Action::kRetry;
     if (!keeps_status) call.status = end.status;
@@ -96,7 +101,7 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
                          retry ? std::optional<int64_t>(decision.delay_ms) : std::nullopt});
     }
     // Other calls leave a failing node at once, even if this call has to stay.
-    const size_t next = decision.use_next_node || NodeIsInTrouble(end.status) ? MoveOn(node) : node;
+    const size_t next = decision.use_next_node || NodeIsInTrouble(end.status) ? Leave(node) : node;
     if (IsFromWitness(end.status)) {
       node =
           (node + 1) % options_.nodes.size();  // Each call with the same request id must reach the same node.
@@ -111,13 +116,13 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
 
 bool Connection::IsPair(size_t node, int64_t deadline_ms) {
   const size_t nodes = options_.nodes.size();
-  for (size_t i = 0; i < nodes && shape_ == Shape::kUnknown && options_.ask_shape; ++i) {
+  for (size_t i = 0; i < nodes && KnownShape() == Shape::kUnknown && options_.ask_shape; ++i) {
     const int64_t timeout_ms = std::min(kShapeTimeoutMs, (deadline_ms - options_.time->NowMs()) / 2);
     const Shape shape = timeout_ms > 0 ? options_.ask_shape((node + i) % nodes, timeout_ms) : Shape::kUnknown;
     if (shape == Shape::kUnknown) break;
     if (shape != Shape::kWitness) shape_ = shape;
   }
-  return shape_ == Shape::kPair;
+  return KnownShape() == Shape::kPair;
 }
 
 bool Connection::IsPairAfter(const absl::Status& failure, size_t node, int64_t deadline_ms) {
@@ -125,7 +130,7 @@ bool Connection::IsPairAfter(const absl::Status& failure, size_t node, int64_t d
   const size_t nodes = options_.nodes.size();
   const bool could_move =
       IsProxyFailure(failure) || (nodes > 1 && NodeIsInTrouble(failure) && !IsFromWitness(failure));
-  return could_move ? IsPair((node + 1) % nodes, deadline_ms) : shape_ == Shape::kPair;
+  return could_move ? IsPair((node + 1) % nodes, deadline_ms) : KnownShape() == Shape::kPair;
 }
 
 AttemptEnd Connection::ProbeAndAttempt(Attempt attempt, size_t node, uint64_t clock, int64_t timeout_ms) {
@@ -137,6 +142,19 @@ AttemptEnd Connection::ProbeAndAttempt(Attempt attempt, size_t node, uint64_t cl
   return attempt(node, clock, std::max<int64_t>(1, start_ms + timeout_ms - options_.time->NowMs()));
 }
 
+Shape Connection::KnownShape() const {
+  return options_.tracker != nullptr && options_.tracker->is_pair() ? Shape::kPair : shape_.load();
+}
+
+size_t Connection::Leave(size_t failed) {
+  const size_t current = MoveOn(failed);
+  if (options_.tracker == nullptr) return current;
+  options_.tracker->OnFailure(failed);
+  const size_t next = options_.tracker->is_pair() ? (failed + 1) % options_.nodes.size() : current;
+  serving_.compare_exchange_strong(failed, next);
+  return next;
+}
+
 size_t Connection::MoveOn(size_t failed) {
   const size_t next = (failed + 1) % options_.nodes.size();
   size_t expected = failed;
@@ -145,7 +163,9 @@ size_t Connection::MoveOn(size_t failed) {
   return next;
 }
 
-size_t Connection::FirstNode(int64_t deadline_ms) {
+size_t Connection::FirstNode(const CallSpec& spec, int64_t deadline_ms) {
+  if (spec.target == Target::kPrimary && options_.tracker->is_pair()) return serving_;
+  if (spec.failover == Failover::kNever) return spec.node;
   const size_t current = current_;
   if (current == 0 || !options_.probe) return current;
   const int64_t now_ms = options_.time->NowMs();
@@ -182,7 +202,7 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, size
     absl::StrAppend(&message, ", request id ",
                     names_node ? RequestIdAt(spec.request_id, options_.nodes[id_node]) : spec.request_id);
   }
-  if (needs_request_id && spec.failover != Failover::kAlways && shape_ != Shape::kPair)
+  if (needs_request_id && spec.failover != Failover::kAlways && KnownShape() != Shape::kPair)
     absl::StrAppend(&message, "; in a cluster, retry it only on the node that may have applied it",
                     spec.failover == Failover::kNever ? "" : ", " + end.node);
   end.status = WithMessage(end.status, message);

@@ -19,6 +19,7 @@
 #include "absl/strings/string_view.h"
 #include "clients/cpp/client_clock.h"
 #include "clients/cpp/outcome.h"
+#include "clients/cpp/primary_tracker.h"
 #include "clients/cpp/retry_policy.h"
 #include "clients/cpp/time_source.h"
 
@@ -67,12 +68,16 @@ struct ConnectionOptions {
   std::vector<std::string> nodes;     // Their names, in order of preference; at least one.
   std::optional<int64_t> timeout_ms;  // For calls without their own.
   RetryOptions retry;
-  AttemptObserver observer;          // May be empty.
-  std::shared_ptr<TimeSource> time;  // Required.
-  RandomSource random;               // Required.
-  ProbeFn probe;                     // Empty: no probes, so calls never return to an earlier node.
-  ShapeFn ask_shape;                 // Empty: only an error can show that the nodes are a pair.
+  AttemptObserver observer;           // May be empty.
+  std::shared_ptr<TimeSource> time;   // Required.
+  RandomSource random;                // Required.
+  ProbeFn probe;                      // Empty: no probes, so calls never return to an earlier node.
+  ShapeFn ask_shape;                  // Empty: only an error can show that the nodes are a pair.
+  PrimaryTracker* tracker = nullptr;  // Required for Target::kPrimary. Must outlive the connection.
 };
+
+// Where a call goes in a pair. In a cluster, there is no difference.
+enum class Target { kListedNode, kPrimary };
 
 struct CallSpec {
   absl::string_view method;
@@ -84,6 +89,7 @@ struct CallSpec {
   absl::string_view noun = "write";   // For messages: "the write may or may not have taken effect".
   Failover failover = Failover::kAlways;
   size_t node = 0;  // With Failover::kNever: the first node to use, and in a cluster the only one.
+  Target target = Target::kListedNode;
 };
 
 struct CallEnd {
@@ -99,6 +105,9 @@ struct CallEnd {
 //
 // Calls begin at the current node. While that is not the first one, one call every kProbeIntervalMs first
 // probes the nodes before it, and the first node that has caught up becomes the current one.
+//
+// Once the tracker has found a pair, calls with Target::kPrimary ignore the order of the nodes. They begin at
+// the node that served the previous such call, and each attempt goes where the tracker sends it.
 //
 // A write with Failover::kWithoutEffect could not leave a node that hangs. So if there is another node, it
 // first probes a node that has not answered for kQuietMs.
@@ -129,10 +138,14 @@ class Connection {
   const ClientClock& clock() const { return clock_; }
 
  private:
+  // Returns the mode as far as it is known, without asking a node.
+  Shape KnownShape() const;
+  // Records a failure that concerns the node. Returns the node for the next attempt.
+  size_t Leave(size_t failed);
   // Makes the next node the first choice of future calls, unless another thread has already done so.
   size_t MoveOn(size_t failed);
   // Returns the node for the first attempt of a call with this deadline. Probes other nodes if that is due.
-  size_t FirstNode(int64_t deadline_ms);
+  size_t FirstNode(const CallSpec& spec, int64_t deadline_ms);
   // Makes the attempt, unless the node has been quiet and does not respond to a probe.
   AttemptEnd ProbeAndAttempt(Attempt attempt, size_t node, uint64_t clock, int64_t timeout_ms);
   // id_node: the node that the request id stands for.
@@ -141,6 +154,7 @@ class Connection {
 
   const ConnectionOptions options_;
   std::atomic<size_t> current_{0};
+  std::atomic<size_t> serving_{0};  // Replaces current_ for calls that follow the primary.
   std::atomic<int64_t> probe_at_ms_{0};
   // For each node, the time from which it counts as quiet. kNoDeadline until its first answer, because a new
   // connection already shows that the node responds.

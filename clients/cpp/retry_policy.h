@@ -134,8 +134,8 @@ class RetryPolicy {
   bool ShouldLeaveNode(const absl::Status& status, Reach reach);
   bool MayRepeat(const absl::Status& status, Reach reach) const;
   bool HasOnlyWaited(const absl::Status& status, Reach reach) const;
-  // Returns the delay of an early retry. For any other retry, returns the delay that the server has requested,
-  // plus exponential backoff with full jitter.
+  // Returns the delay of an early retry. For any other retry, returns the delay that the server has
+  // requested, plus exponential backoff with full jitter.
   int64_t NextDelayMs(const absl::Status& status, int64_t now_ms);
   // Returns the time limit of a call whose attempts were all refused; kNoDeadline after any other failure.
   int64_t RefusalEndMs(const absl::Status& status, int64_t now_ms);
@@ -179,6 +179,10 @@ class StreamRetry {
   // Like Begin, but after a response. From now on, a node is assumed to be restarting if it refuses
   // connections, or if a proxy or another server rejects the stream in its place.
   void OnAnswer(int64_t until_ms);
+  // Makes `node` the node for the next stream.
+  void MoveTo(size_t node) { node_ = node; }
+  // As in RetryPolicy, for the current series.
+  void NotePair() { policy_->NotePair(); }
   // The time for the next connection attempt; 0 if there is none left.
   int64_t ConnectTimeoutMs(int64_t now_ms) const { return policy_->AttemptTimeoutMs(now_ms); }
   // failover: kAlways or kNever.

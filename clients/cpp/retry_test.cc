@@ -201,7 +201,7 @@ TEST_F(ConnectionTest, LimitsAttemptsAndDelaysToTheTimeout) {
   const auto put = MakeClient().Put("x", TextValue("1"));
   EXPECT_EQ(put.outcome, Outcome::kUnknown);
   std::vector<int64_t> timeouts_ms;
-  for (const SeenAttempt& attempt : network_.seen) timeouts_ms.push_back(attempt.timeout_ms);
+  for (const SeenAttempt& attempt : network_.seen) timeouts_ms.push_back(attempt.limit.timeout_ms);
   EXPECT_THAT(timeouts_ms, ElementsAre(2000, 2000, 850));
   EXPECT_LE(network_.time->now_us - start_us, 6'150'000);  // Scripted attempts ignore their timeout.
 }

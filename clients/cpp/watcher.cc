@@ -86,7 +86,14 @@ kv::v1::WatchRequest Watcher::MakeRequest() {
   return request;
 }
 
+bool Watcher::ShouldFollowPrimary() {
+  PrimaryTracker& tracker = client_->tracker();
+  if (!call_->answered) return tracker.IsReplaced(retry_.node(), opened_us_ / 1000);
+  return tracker.Choose(retry_.node()) != retry_.node();
+}
+
 AttemptEnd Watcher::Open() {
+  retry_.MoveTo(client_->tracker().Choose(retry_.node()));
   AttemptEnd end;
   end.reach = Reach::kNotSent;
   opened_us_ = client_->time().NowUs();
@@ -96,7 +103,9 @@ AttemptEnd Watcher::Open() {
     return end;
   }
   const auto now = std::chrono::system_clock::now();
-  auto stub = links_[retry_.node()]->Get(now + std::chrono::milliseconds(connect_ms), connect_ms);
+  auto stub =
+      links_[retry_.node()]->Get(now + std::chrono::milliseconds(connect_ms), connect_ms,
+                                 client_->tracker().CancelIfReplaced(retry_.node(), opened_us_ / 1000));
   if (!stub.ok()) {
     end.status = stub.status();
     return end;
@@ -135,13 +144,13 @@ AttemptEnd Watcher::Close() {
 bool Watcher::Next() {
   while (status_.ok()) {
     AttemptEnd end;
-    if (call_ != nullptr && links_[retry_.node()]->HasMoved(call_->stub.get())) {
+    if (call_ != nullptr && (links_[retry_.node()]->HasMoved(call_->stub.get()) || ShouldFollowPrimary())) {
       call_->reader->Cancel();
       Close();
     }
     if (call_ == nullptr) end = Open();
     if (call_ != nullptr) {
-      if (call_->reader->Read(&message_)) {
+      if (call_->reader->Read(&message_, [this] { return ShouldFollowPrimary(); })) {
         client_->mutable_clock()->Observe(message_.clock().counter());
         session_ = message_.session();
         resume_token_ = message_.resume_token();
@@ -195,6 +204,8 @@ bool Watcher::PrepareRetry(const AttemptEnd& end) {
   }
   const absl::Status failure =
       MayBeFromAnOutsider(end.status, now_us / 1000) ? absl::UnavailableError("") : end.status;
+  if (client_->tracker().is_pair()) retry_.NotePair();
+  if (NodeIsInTrouble(end.status)) client_->tracker().OnFailure(retry_.node());
   const RetryDecision decision = retry_.OnFailure(failure, end.reach, now_us / 1000);
   const bool again = decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {

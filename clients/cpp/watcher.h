@@ -14,6 +14,8 @@
 // state does not include the values whose expires_at() is not after the message's consistent_at(). A large
 // map or set arrives without its fields; WatchEvent.value in kv_service.proto says how to fetch them.
 //
+// In a pair, the watch moves to the primary. An idle watch notices a failover within about a second.
+//
 // Each watcher has a connection of its own, so watches never delay the client's calls.
 //
 // Use it on one thread, except for Stop.
@@ -101,6 +103,8 @@ class Watcher {
   };
 
   kv::v1::WatchRequest MakeRequest();
+  // Returns whether the open stream should move to another node, which is the primary.
+  bool ShouldFollowPrimary();
   // Opens a stream. Returns OK if it succeeds.
   AttemptEnd Open();
   AttemptEnd Close();

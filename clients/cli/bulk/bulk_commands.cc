@@ -263,7 +263,7 @@ std::optional<uint64_t> CountKeys(Context* context, client::Client* client) {
     return std::nullopt;
   client::CallOptions call;
   call.timeout_ms = std::min(context->RemainingMs().value_or(kDefaultTimeoutMs), kDefaultTimeoutMs);
-  const auto status = client->Status(call);
+  const auto status = client->StatusOfServingNode(call);
   return status.ok() ? std::optional<uint64_t>(status.response.keys()) : std::nullopt;
 }
 

@@ -227,9 +227,11 @@ grpc::Status FakeKvService::BulkWrite(
 
 grpc::Status FakeKvService::Status(grpc::ServerContext* context, const kv::v1::StatusRequest* request,
                                    kv::v1::StatusResponse* response) {
-  if (const grpc::Status status = Admit(context, request->clock()); !status.ok()) return status;
+  // A role check has no clock. It can arrive at any time, so it must not take the refusal of another call.
+  const grpc::Status status = request->has_clock() ? Admit(context, request->clock()) : grpc::Status::OK;
+  if (!status.ok()) return status;
   std::lock_guard<std::mutex> lock(mutex_);
-  Stamp(++clock_, response->mutable_clock());
+  Stamp(request->has_clock() ? ++clock_ : clock_, response->mutable_clock());
   response->set_node_id(node_id_);
   response->set_incarnation(kNodeIncarnation);
   response->set_state(kv::v1::NODE_STATE_SERVING);

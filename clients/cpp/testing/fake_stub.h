@@ -45,7 +45,7 @@ struct SeenAttempt {
   std::string method;
   std::string request_id;
   uint64_t clock = 0;
-  int64_t timeout_ms = 0;
+  AttemptLimit limit;
   v1::Session session = {};
   uint32_t replicas = 0;
   bool is_retry = false;
@@ -59,7 +59,10 @@ struct FakeNetwork {
   std::map<std::string, v1::GetResponse> value_pages;  // By their page token.
   v1::ExpireRequest last_expire;
   Shape shape = Shape::kCluster;  // The question about it is not part of the script. kUnknown: it fails.
-  bool has_witness = false;       // Of a pair.
+  absl::Status status_error = kRefused;   // With kUnknown.
+  bool has_witness = false;               // Of a pair.
+  std::map<int, v1::PairStatus> pair_at;  // What the node at a port reports. Its id is its port.
+  std::vector<int> asked;                 // The ports of all calls of Status outside of the script.
   std::set<int> witnesses;  // Their ports. They answer Status, and refuse other calls outside of the script.
   v1::Session answered_session;  // Sent with every answer.
   std::shared_ptr<FakeTime> time = std::make_shared<FakeTime>();
@@ -68,7 +71,8 @@ struct FakeNetwork {
     script.push_back({{std::move(status), reach, std::nullopt}, takes_ms});
   }
 
-  // The jitter is always the full back-off. The generated request ids are id-1, id-2, ….
+  // Role checks run on the calling thread. The jitter is always the full back-off. The generated request ids
+  // are id-1, id-2, ….
   ClientEnvironment Environment();
 
   AttemptEnd Attempt(SeenAttempt attempt) {
@@ -77,7 +81,12 @@ struct FakeNetwork {
     if (script.empty()) return {absl::OkStatus(), Reach::kSent, std::nullopt};
     ScriptedEnd next = std::move(script.front());
     script.pop_front();
-    time->now_us += next.takes_ms * 1000;
+    const CancelCheck& should_cancel = seen.back().limit.should_cancel;
+    for (int64_t ms = 1; ms <= next.takes_ms; ++ms) {
+      time->now_us += 1000;
+      if (should_cancel && ms % kCancelCheckInterval.count() == 0 && should_cancel())
+        return {NodeReplaced(), next.end.reach};
+    }
     return next.end;
   }
 };
@@ -86,64 +95,72 @@ class FakeStub final : public NodeStub {
  public:
   FakeStub(FakeNetwork* network, int port) : network_(network), port_(port) {}
 
-  AttemptEnd Put(const v1::PutRequest& request, int64_t timeout_ms, v1::PutResponse* response) override {
+  AttemptEnd Put(const v1::PutRequest& request, const AttemptLimit& limit,
+                 v1::PutResponse* response) override {
     *response->mutable_session() = network_->answered_session;
-    return network_->Attempt({port_, "Put", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "Put", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd Get(const v1::GetRequest& request, int64_t timeout_ms, v1::GetResponse* response) override {
+  AttemptEnd Get(const v1::GetRequest& request, const AttemptLimit& limit,
+                 v1::GetResponse* response) override {
     *response = network_->value_pages[request.page_token()];
     *response->mutable_session() = network_->answered_session;
-    return network_->Attempt({port_, "Get", "", request.clock().counter(), timeout_ms, request.session()});
+    return network_->Attempt({port_, "Get", "", request.clock().counter(), limit, request.session()});
   }
-  AttemptEnd Delete(const v1::DeleteRequest& request, int64_t timeout_ms,
+  AttemptEnd Delete(const v1::DeleteRequest& request, const AttemptLimit& limit,
                     v1::DeleteResponse* response) override {
     *response->mutable_session() = network_->answered_session;
-    return network_->Attempt({port_, "Delete", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "Delete", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
+  AttemptEnd Increment(const v1::IncrementRequest& request, const AttemptLimit& limit,
                        v1::IncrementResponse*) override {
-    return network_->Attempt({port_, "Increment", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "Increment", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms, v1::ExpireResponse*) override {
+  AttemptEnd Expire(const v1::ExpireRequest& request, const AttemptLimit& limit,
+                    v1::ExpireResponse*) override {
     network_->last_expire = request;
-    return network_->Attempt({port_, "Expire", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "Expire", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
+  AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, const AttemptLimit& limit,
                        v1::UpdateMapResponse*) override {
-    return network_->Attempt({port_, "UpdateMap", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "UpdateMap", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
+  AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, const AttemptLimit& limit,
                        v1::UpdateSetResponse*) override {
-    return network_->Attempt({port_, "UpdateSet", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "UpdateSet", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
+  AttemptEnd Scan(const v1::ScanRequest& request, const AttemptLimit& limit,
+                  v1::ScanResponse* response) override {
     if (!network_->pages.empty()) {
       *response = network_->pages.front();
       network_->pages.pop_front();
     }
     *response->mutable_session() = network_->answered_session;
-    return network_->Attempt({port_, "Scan " + request.page_token(), "", request.clock().counter(),
-                              timeout_ms, request.session()});
+    return network_->Attempt(
+        {port_, "Scan " + request.page_token(), "", request.clock().counter(), limit, request.session()});
   }
-  AttemptEnd Write(const v1::WriteRequest& request, int64_t timeout_ms,
+  AttemptEnd Write(const v1::WriteRequest& request, const AttemptLimit& limit,
                    v1::WriteResponse* response) override {
     *response->mutable_session() = network_->answered_session;
-    return network_->Attempt({port_, "Write", request.request_id(), request.clock().counter(), timeout_ms,
+    return network_->Attempt({port_, "Write", request.request_id(), request.clock().counter(), limit,
                               request.session(), request.replicas(), request.retry()});
   }
-  AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
+  AttemptEnd Status(const v1::StatusRequest& request, const AttemptLimit& limit,
                     v1::StatusResponse* response) override {
     response->set_shape(network_->shape == Shape::kPair ? kv::v1::SHAPE_PAIR : kv::v1::SHAPE_CLUSTER);
+    response->set_node_id(std::to_string(port_));
+    if (network_->pair_at.contains(port_)) *response->mutable_pair() = network_->pair_at[port_];
     if (network_->has_witness) response->mutable_pair()->mutable_witness();
     if (network_->witnesses.contains(port_)) response->set_shape(kv::v1::SHAPE_WITNESS);
-    if (!request.has_clock()) return {network_->shape == Shape::kUnknown ? kRefused : absl::OkStatus()};
-    return network_->Attempt({port_, "Status", "", request.clock().counter(), timeout_ms});
+    if (request.has_clock())
+      return network_->Attempt({port_, "Status", "", request.clock().counter(), limit});
+    network_->asked.push_back(port_);
+    return {network_->shape == Shape::kUnknown ? network_->status_error : absl::OkStatus()};
   }
 
  private:
@@ -157,6 +174,10 @@ inline ClientEnvironment FakeNetwork::Environment() {
   environment.random = [] { return 1.0; };
   environment.stub_factory = [this](const Address& address) {
     return std::make_unique<FakeStub>(this, address.port);
+  };
+  environment.start_thread = [](const std::function<void()>& run) {
+    run();
+    return std::thread();
   };
   environment.mint_request_id = [next = std::make_shared<int>(0)] { return "id-" + std::to_string(++*next); };
   return environment;

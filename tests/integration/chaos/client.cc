@@ -181,7 +181,7 @@ void Client::Get() {
   Operation operation = Begin(Kind::kRead);
   SetSession(&request, &operation);
   v1::GetResponse response;
-  const client::AttemptEnd end = nodes_[node_].stub->Get(request, TimeoutMs(), &response);
+  const client::AttemptEnd end = nodes_[node_].stub->Get(request, {TimeoutMs()}, &response);
   UpdateSession(response.session(), end);
   Item item{request.key(), std::nullopt, FromProto(response.version())};
   if (response.found()) item.value = response.value().text();
@@ -202,7 +202,7 @@ void Client::Scan() {
   Operation operation = Begin(Kind::kRead);
   SetSession(&request, &operation);
   v1::ScanResponse response;
-  const client::AttemptEnd end = nodes_[node_].stub->Scan(request, TimeoutMs(), &response);
+  const client::AttemptEnd end = nodes_[node_].stub->Scan(request, {TimeoutMs()}, &response);
   UpdateSession(response.session(), end);
   for (const v1::KeyValue& entry : response.entries()) {
     operation.items.push_back({entry.key(), entry.value().text(), FromProto(entry.version())});
@@ -276,7 +276,7 @@ client::AttemptEnd Client::Send(const std::vector<Item>& items, const std::strin
       added->mutable_put()->mutable_value()->set_text(*item.value);
     }
     v1::WriteResponse response;
-    end = stub->Write(request, timeout_ms, &response);
+    end = stub->Write(request, {timeout_ms}, &response);
     RecordResponse(response, end, operation);
   } else if (items[0].value) {
     v1::PutRequest request;
@@ -284,14 +284,14 @@ client::AttemptEnd Client::Send(const std::vector<Item>& items, const std::strin
     request.set_key(items[0].key);
     request.mutable_value()->set_text(*items[0].value);
     v1::PutResponse response;
-    end = stub->Put(request, timeout_ms, &response);
+    end = stub->Put(request, {timeout_ms}, &response);
     RecordResponse(response, end, operation);
   } else {
     v1::DeleteRequest request;
     fill(&request);
     request.set_key(items[0].key);
     v1::DeleteResponse response;
-    end = stub->Delete(request, timeout_ms, &response);
+    end = stub->Delete(request, {timeout_ms}, &response);
     RecordResponse(response, end, operation);
   }
   return end;
