@@ -163,8 +163,9 @@ class Client:
     timeout_s: limits each operation, including its retries.
     credentials: for TLS; see docs/reference/clients.md.
 
-    An operation goes to the first address that works, and is retried at the next address if it fails. A function call
-    that may have run is retried only on servers with the same request store.
+    An operation goes to the first address that works, and is retried at the next address if it fails. In a pair, the
+    client sends operations to the primary instead, and leaves a node as soon as the other node has replaced it. A
+    function call that may have run is retried only on servers with the same request store.
 
     Operations raise one of the exceptions in lamppost.errors. After OutcomeUnknown, repeat the operation with
     request_id=error.request_id. If the server does not know that id yet, it performs the operation.
@@ -184,8 +185,8 @@ class Client:
         credentials: Optional[grpc.ChannelCredentials] = None,
     ) -> None:
         self._session = session
-        self._store = Connection(nodes, credentials, timeout_s)
-        self._functions = Connection(servers, credentials, timeout_s)
+        self._store = Connection(nodes, credentials, timeout_s, follows_primary=True)
+        self._functions = Connection(servers, credentials, timeout_s, follows_primary=False)
         self._router = CallRouter(self._functions)
 
     def put(

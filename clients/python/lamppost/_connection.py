@@ -26,6 +26,7 @@ from lamppost._failure import (
 )
 from lamppost._fork import GUARD
 from lamppost._link import Address, Link
+from lamppost._primary_tracker import PrimaryTracker
 from lamppost._server import Server
 from lamppost._session import Session
 from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending, ResultUnavailable
@@ -60,7 +61,8 @@ class Kind(enum.Enum):
     ONCE is a write that must not run twice, because it has an increment or a condition.
 
     In a pair, the node that runs a retry knows its id. So every write goes to the next server at once. Its retries are
-    marked, so that a pair without a witness runs no ONCE that may have run at its other node.
+    marked, so that a pair without a witness runs no ONCE that may have run at its other node. Once the
+    PrimaryTracker has found a pair, the tracker replaces the order of preference.
     """
 
     READ = enum.auto()
@@ -74,10 +76,13 @@ class Kind(enum.Enum):
 class Connection:
     """Interchangeable servers in order of preference, and the client's Lamport clock. Thread-safe."""
 
-    def __init__(self, addresses: Addresses, credentials: Optional[grpc.ChannelCredentials], timeout_s: float) -> None:
+    def __init__(
+        self, addresses: Addresses, credentials: Optional[grpc.ChannelCredentials], timeout_s: float, *, follows_primary: bool
+    ) -> None:
         if isinstance(addresses, str):
             addresses = addresses.split(",") if addresses else []
         self.servers = [Server(Address(address.strip(), credentials)) for address in addresses]
+        self.tracker = PrimaryTracker(self.servers if follows_primary else [])
         self.timeout_s = timeout_s
         self.is_closed = False
         self._clock = 0
@@ -115,6 +120,7 @@ class Connection:
 
     def close(self) -> None:
         self.is_closed = True
+        self.tracker.close()
         for server in self.servers:
             server.close()
 
@@ -124,6 +130,7 @@ class _Operation:
 
     def __init__(self, connection: Connection, kind: Kind, request: Any, send: Send, node: str, timeout_s: float) -> None:
         self._connection = connection
+        self._tracker = connection.tracker
         self._kind = kind
         self._request = request
         self._send = send
@@ -153,10 +160,14 @@ class _Operation:
         server = self._first_server()
         deciding: Optional[Failure] = None
         for attempts in itertools.count(1):
+            server = self._tracker.choose(server)
+            if self._tracker.is_pair:
+                self._note_pair()
             try:
                 # A function can run for hours, so forks cannot wait for it.
                 with contextlib.nullcontext() if self._kind == Kind.FUNCTION else GUARD.attempting():
-                    return self._attempt(server)
+                    with self._tracker.waiting(server, since=self._started_at):
+                        return self._attempt(server)
             except Failure as caught:
                 failure = caught
             _log.info("attempt %d at %s: %s", attempts, server.address.text, failure)
@@ -193,6 +204,9 @@ class _Operation:
         return request_ids.suggests_address(self._given_id, server.address.target)
 
     def _first_server(self) -> Server:
+        serving = self._tracker.serving
+        if self._tracker.is_pair and serving is not None and not serving.is_avoided:
+            return serving
         return next(filter(self._is_suggested, self._servers), None) or self._next_server()
 
     def _note_pair(self) -> None:
@@ -245,7 +259,8 @@ class _Operation:
                     self._counts_at = node_id
                 raise
         server.on_success(started_at)
-        if server is not self._connection.servers[0] and hasattr(response, "session"):
+        self._tracker.serving = server
+        if server is not self._connection.servers[0] and not self._tracker.is_pair and hasattr(response, "session"):
             with GUARD.lock:
                 server.seen = server.seen or Session()
                 server.seen._merge(response.session)
@@ -268,7 +283,7 @@ class _Operation:
                     link.check(timeout_s)
             elif link.answered_at == -math.inf:
                 link.check(timeout_s)
-            if not self._last_attempts:
+            if not self._last_attempts and not self._tracker.is_pair:
                 self._await_catch_up(server, link, min(timeout_s, _CATCH_UP_TIMEOUT_S))
         except Failure as failure:
             failure.was_sent = False
@@ -291,7 +306,7 @@ class _Operation:
         self._round.add(server)
         if failure.server_clock is not None:
             self._connection.observe(failure.server_clock.counter)
-        if failure.is_from_pair:
+        if failure.is_from_pair or self._tracker.is_pair:
             self._note_pair()
         if isinstance(failure, NoFunctions) and self._given_id:
             self._may_be_done_at.discard(server)
@@ -312,6 +327,8 @@ class _Operation:
         is_only_slow = self._kind == Kind.FUNCTION and failure.was_sent and not self._remaining_s()
         if not is_only_slow:
             server.on_failure(failure)
+        if failure.is_server_fault:
+            self._tracker.on_failure(server)
 
     def _stays(self, server: Server, failure: Failure) -> bool:
         """Only the server that may have the request is certain to recognise its id; see Kind."""

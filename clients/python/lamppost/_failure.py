@@ -134,7 +134,7 @@ class Failure(Exception):
 
 
 class Interruption(Failure):
-    """The client has ended the attempt for a fork, or because it was closed. The server is not at fault."""
+    """The client has closed the link: for a fork, in Client.close, or because another node has become the primary."""
 
     is_server_fault = False
 

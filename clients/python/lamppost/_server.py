@@ -96,6 +96,13 @@ class Server:
         for each in retired:
             each.release()
 
+    def interrupt(self) -> None:
+        """Ends all attempts in progress with Interruption. New attempts get new links."""
+        with GUARD.lock:
+            links = list(self._links)
+        for link in links:
+            link.close()
+
     def on_failure(self, failure: Failure) -> None:
         if not failure.is_server_fault:
             return
@@ -127,9 +134,8 @@ class Server:
     def close(self) -> None:
         with GUARD.lock:
             self._is_closed = True
-            links, members = list(self._links), list(self._all_members)
-        for link in links:
-            link.close()
+            members = list(self._all_members)
+        self.interrupt()
         for member in members:
             member.close()
 

@@ -93,15 +93,17 @@ class Watch:
                 return
 
     def _follow(self, stream: _Stream, message: kv.WatchResponse) -> Iterator[kv.WatchResponse]:
+        tracker = self._connection.tracker
         while True:
             self._connection.observe(message.clock.counter)
             self._request.session.CopyFrom(message.session)
             self._request.resume_token = message.resume_token
             yield message
-            if stream.link.has_moved():
+            if stream.link.has_moved() or tracker.choose(stream.server) is not stream.server:
                 return
             try:
-                message = self._read(stream)
+                with tracker.waiting(stream.server, since=time.monotonic() + _PROGRESS_INTERVAL_S):
+                    message = self._read(stream)
             except Failure as failure:
                 if self._remaining_s():
                     stream.server.on_failure(failure)

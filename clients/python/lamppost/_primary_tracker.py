@@ -1,0 +1,215 @@
+"""Finds the primary among a client's addresses, so that operations avoid the replica's forwarding, and do not wait for a
+node that has been replaced.
+
+The tracker sends Status to the servers other than the one in use. These *role checks* run in the background: once a
+second while the client is in use, and every 0.1 s while an operation has waited that long. The server in use is asked
+only if another server claims to be the primary, so a healthy primary gets no role checks.
+
+    another server reports that it               new attempts                              waiting attempts
+    is the primary, with the witness's consent   go there                                  are interrupted
+    is the primary                               go there if their server is its replica   continue
+    belongs to a cluster                         stay, and there are no further checks     continue
+
+So a client stays with a primary that responds, even during a split brain. Safety does not depend on the tracker: a node
+that is not the primary forwards a call or rejects it.
+"""
+
+import contextlib
+import enum
+import math
+import threading
+import time
+from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional, Set, Tuple
+
+from lamppost._failure import Code, Failure
+from lamppost._fork import GUARD
+from lamppost._link import KV_METHODS
+from lamppost._server import Server
+from lamppost.kv.v1 import status_pb2
+
+_ROUTINE_INTERVAL_S = 1.0
+_URGENT_INTERVAL_S = 0.1  # Also how long an operation waits before it is urgent.
+_CHECK_TIMEOUT_S = 1.0
+# For a witness, and for a node that denies Status to this user. An operator can change either.
+_REST_S = 60.0
+_MONITOR_PAUSE_MIN_S = 0.02
+_MONITOR_IDLE_MAX_S = 1.0
+
+
+class _Role(enum.Enum):
+    UNKNOWN = enum.auto()
+    REPLICA = enum.auto()
+    PRIMARY = enum.auto()
+    PRIMARY_WITH_CONSENT = enum.auto()
+
+
+class _Report(NamedTuple):
+    """The result of a role check."""
+
+    role: _Role = _Role.UNKNOWN
+    node_id: str = ""
+    asked_at: float = -math.inf
+
+    @property
+    def is_primary(self) -> bool:
+        return self.role in (_Role.PRIMARY, _Role.PRIMARY_WITH_CONSENT)
+
+
+class _Node:
+    """What the tracker knows about a server. Times are those of time.monotonic."""
+
+    def __init__(self) -> None:
+        self.report = _Report()
+        self.checker: Optional[threading.Thread] = None
+        self.checked_at = time.monotonic()  # The start of the latest check, or else of the first use.
+        self.needs_follow_up = True  # The next routine check is due as early as an urgent one.
+        self.check_from = -math.inf
+
+
+class PrimaryTracker:
+    """Each server has at most one role check in flight. No method waits for the network. Thread-safe, and usable in both
+    processes after a fork."""
+
+    def __init__(self, servers: List[Server]) -> None:
+        self.is_pair = False  # Whether a role check has shown that the servers are a pair.
+        self.serving: Optional[Server] = None  # The server of the latest successful attempt.
+        self._servers = servers
+        self._is_off = len(servers) < 2  # Also in a cluster, and after close.
+        self._nodes: Dict[Server, _Node] = {}  # Empty until the first use.
+        self._waits: Dict[object, Tuple[Server, float]] = {}  # With the time at which each wait is urgent.
+        self._monitor: Optional[threading.Thread] = None
+        self._waited_at = -math.inf
+
+    def choose(self, server: Server) -> Server:
+        """Returns the server for an attempt that would otherwise go to `server`. Starts routine checks if they are due."""
+        if self._is_off:
+            return server
+        with GUARD.lock:
+            self._check_if_due(server, _ROUTINE_INTERVAL_S)
+            return self._find_primary(server) or server
+
+    def is_replaced(self, server: Server) -> bool:
+        """Returns whether another server is known to be the primary with the witness's consent."""
+        with GUARD.lock:
+            primary = self._find_primary(server) if self._nodes else None
+            return primary is not None and self._nodes[primary].report.role == _Role.PRIMARY_WITH_CONSENT
+
+    @contextlib.contextmanager
+    def waiting(self, server: Server, since: float) -> Iterator[None]:
+        """Encloses a wait for a response that has been due since this time. If the server is replaced meanwhile, the
+        tracker closes the server's links, so that the wait ends with Interruption."""
+        if self._is_off:
+            yield
+            return
+        wait = object()
+        try:
+            with GUARD.lock:
+                if not _is_running(self._monitor):
+                    self._waits.clear()  # After a fork, these waits belong to threads of the parent.
+                    self._monitor = _start(self._watch_waits)
+                self._waits[wait] = (server, since + _URGENT_INTERVAL_S)
+                self._waited_at = time.monotonic()
+            yield
+        finally:
+            with GUARD.lock:
+                self._waits.pop(wait, None)
+
+    def on_failure(self, server: Server) -> None:
+        """Reports that an attempt has failed because of this server."""
+        with GUARD.lock:
+            if self._nodes:
+                self._nodes[server].report = _Report()
+
+    def close(self) -> None:
+        self._is_off = True
+
+    def _find_primary(self, server: Server) -> Optional[Server]:
+        """Returns the server that operations should use instead of `server`, if there is one."""
+        own = self._nodes[server].report
+        for other, node in self._nodes.items():
+            report = node.report
+            if not report.is_primary or report.node_id == own.node_id:  # A node can have two addresses.
+                continue
+            if report.role == _Role.PRIMARY_WITH_CONSENT:
+                is_outdated = own.is_primary and own.asked_at > report.asked_at
+                if not is_outdated:
+                    return other
+            elif own.role == _Role.REPLICA and own.asked_at >= report.asked_at and not other.is_avoided:
+                return other
+        return None
+
+    def _check_if_due(self, server: Server, interval_s: float) -> None:
+        """Starts the checks that are due for operations that use `server`. REQUIRES: the caller holds the lock."""
+        # The first use starts no check, because a client that makes one quick call would not profit from it.
+        self._nodes = self._nodes or {each: _Node() for each in self._servers}
+        now = time.monotonic()
+        checked = [other for other in self._servers if other is not server and self._start_check(other, now, interval_s)]
+        if any(self._nodes[other].report.is_primary for other in checked):
+            self._start_check(server, now, _URGENT_INTERVAL_S)
+
+    def _start_check(self, server: Server, now: float, interval_s: float) -> bool:
+        """Returns False if no check of the server is due."""
+        node = self._nodes[server]
+        due_at = node.checked_at + (_URGENT_INTERVAL_S if node.needs_follow_up else interval_s)
+        if now < max(due_at, node.check_from) or _is_running(node.checker):
+            return False
+        node.checked_at, node.needs_follow_up = now, False
+        node.checker = _start(self._check, server, now)
+        return True
+
+    def _check(self, server: Server, asked_at: float) -> None:
+        node = self._nodes[server]
+        try:
+            with server.linked() as link:
+                status = link.call(KV_METHODS["Status"], status_pb2.StatusRequest(), _CHECK_TIMEOUT_S)
+        except Failure as failure:
+            with GUARD.lock:
+                node.report = _Report()
+                if failure.is_from_witness or failure.code in (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED):
+                    node.check_from = asked_at + _REST_S
+            return
+        with GUARD.lock:
+            self.is_pair |= status.shape == status_pb2.SHAPE_PAIR
+            self._is_off |= not self.is_pair
+            was_primary = node.report.is_primary
+            node.report = _Report(_role_of(status), status.node_id, asked_at)
+            node.needs_follow_up = node.report.is_primary and not was_primary  # To ask the server in use.
+            replaced = list(filter(self.is_replaced, self._urgent_servers()))
+        for each in replaced:
+            each.interrupt()
+
+    def _urgent_servers(self) -> Set[Server]:
+        now = time.monotonic()
+        return {server for server, urgent_at in self._waits.values() if urgent_at <= now}
+
+    def _watch_waits(self) -> None:
+        """Starts the urgent checks, because a thread that waits in gRPC cannot. Ends when the client is idle."""
+        while True:
+            with GUARD.lock:
+                now = time.monotonic()
+                if self._is_off or (not self._waits and now > self._waited_at + _MONITOR_IDLE_MAX_S):
+                    self._monitor = None
+                    return
+                for server in self._urgent_servers():
+                    self._check_if_due(server, _URGENT_INTERVAL_S)
+                wake_at = min([now + _URGENT_INTERVAL_S, *(urgent_at for _, urgent_at in self._waits.values())])
+            time.sleep(max(_MONITOR_PAUSE_MIN_S, wake_at - now))
+
+
+def _role_of(status: status_pb2.StatusResponse) -> _Role:
+    if not status.pair.primary:
+        return _Role.UNKNOWN
+    if status.pair.primary != status.node_id:
+        return _Role.REPLICA
+    return _Role.PRIMARY_WITH_CONSENT if status.pair.witness.vouches else _Role.PRIMARY
+
+
+def _is_running(thread: Optional[threading.Thread]) -> bool:
+    return thread is not None and thread.is_alive()
+
+
+def _start(target: Callable[..., None], *arguments: Any) -> threading.Thread:
+    thread = threading.Thread(target=target, args=arguments, name="lamppost-roles", daemon=True)
+    with contextlib.suppress(RuntimeError):  # An interpreter that is exiting starts no threads, but may still make calls.
+        thread.start()
+    return thread
