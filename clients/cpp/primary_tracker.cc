@@ -75,11 +75,17 @@ PrimaryTracker::Role PrimaryTracker::RoleOf(const kv::v1::StatusResponse& status
   return status.pair().witness().vouches() ? Role::kPrimaryWithConsent : Role::kPrimary;
 }
 
+bool PrimaryTracker::MayShareStore(const Node& own, const Node& other, int64_t now_ms) {
+  if (own.cluster_id) return own.cluster_id == other.cluster_id;
+  return own.first_checked_at_ms && now_ms >= *own.first_checked_at_ms + kIdWaitMs;
+}
+
 std::optional<size_t> PrimaryTracker::FindPrimary(size_t node, int64_t now_ms) const {
   const Report& own = nodes_[node].report;
   for (size_t other = 0; other < nodes_.size(); ++other) {
     const Report& report = nodes_[other].report;
     if (!report.is_primary() || report.node_id == own.node_id) continue;  // A node can have two addresses.
+    if (!MayShareStore(nodes_[node], nodes_[other], now_ms)) continue;
     if (report.role == Role::kPrimaryWithConsent) {
       const bool is_outdated = own.is_primary() && own.asked_at_ms > report.asked_at_ms;
       if (!is_outdated) return other;
@@ -97,6 +103,7 @@ bool PrimaryTracker::TakeCheck(Node* node, int64_t now_ms, int64_t interval_ms) 
     return false;
   node->is_being_checked = true;
   node->checked_at_ms = now_ms;
+  if (!node->first_checked_at_ms) node->first_checked_at_ms = now_ms;
   node->needs_follow_up = false;
   return true;
 }
@@ -109,13 +116,13 @@ void PrimaryTracker::CheckIfDue(size_t node, int64_t now_ms, int64_t interval_ms
     if (!std::exchange(is_in_use_, true)) {
       for (Node& each : nodes_) each.checked_at_ms = now_ms;
     }
-    bool checks_rival = false;
+    bool checks_own = false;
     for (size_t other = 0; other < nodes_.size(); ++other) {
       if (other == node || !TakeCheck(&nodes_[other], now_ms, interval_ms)) continue;
       due.push_back(other);
-      checks_rival |= nodes_[other].report.is_primary();
+      checks_own |= nodes_[other].report.is_primary() || !nodes_[node].cluster_id;
     }
-    if (checks_rival && TakeCheck(&nodes_[node], now_ms, kUrgentIntervalMs)) due.push_back(node);
+    if (checks_own && TakeCheck(&nodes_[node], now_ms, kUrgentIntervalMs)) due.push_back(node);
   }
   if (due.empty()) return;
   std::lock_guard<std::mutex> lock(threads_mutex_);
@@ -136,6 +143,7 @@ void PrimaryTracker::Check(size_t node, int64_t asked_at_ms) {
   Node& checked = nodes_[node];
   const bool was_primary = checked.report.is_primary();
   checked.is_being_checked = false;
+  if (status.ok()) checked.cluster_id = status->cluster_id();
   checked.report = status.ok() ? Report{RoleOf(*status), status->node_id(), asked_at_ms} : Report{};
   if (checked.report.is_primary() && !was_primary) checked.needs_follow_up = true;  // To ask the node in use.
   if (shape == kv::v1::SHAPE_WITNESS || absl::IsPermissionDenied(status.status()) ||

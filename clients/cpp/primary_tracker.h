@@ -3,12 +3,15 @@
 //
 // The tracker sends Status to the nodes other than the one in use. These *role checks* run in the background:
 // once a second while the client is in use, and every 100 ms while a call has waited that long. The node in
-// use is asked only if another node claims to be the primary, so a healthy primary gets no role checks.
+// use is asked once for its cluster id, and after that only if another node claims to be the primary.
 //
 // | another node reports that it               | new attempts                           | waiting attempts |
 // | is the primary, with the witness's consent | go there                               | are cancelled    |
 // | is the primary                             | go there if their node is its replica  | continue         |
 // | belongs to a cluster                       | stay, and there are no further checks  | continue         |
+//
+// The tracker ignores a node with another cluster id than the node in use, because a stale name can lead to
+// another pair. If the node in use has never responded, the tracker waits kIdWaitMs for that id.
 //
 // So a client stays with a primary that responds, even during a split brain. Safety does not depend on the
 // tracker: a node that is not the primary forwards a call or rejects it.
@@ -51,6 +54,7 @@ class PrimaryTracker {
 
   static constexpr int64_t kRoutineIntervalMs = 1000;
   static constexpr int64_t kUrgentIntervalMs = 100;  // Also how long a call waits before it is urgent.
+  static constexpr int64_t kIdWaitMs = 250;
   // After a failure at a node, calls return to it this early only if it has the witness's consent.
   static constexpr int64_t kAvoidMs = 5000;
 
@@ -87,6 +91,8 @@ class PrimaryTracker {
   };
   struct Node {
     Report report;
+    std::optional<std::string> cluster_id;  // From the latest check that has succeeded.
+    std::optional<int64_t> first_checked_at_ms;
     bool is_being_checked = false;
     int64_t checked_at_ms = 0;    // The start of the latest check, or else of the first use.
     bool needs_follow_up = true;  // The next routine check is due as early as an urgent one.
@@ -94,6 +100,7 @@ class PrimaryTracker {
     int64_t avoid_until_ms = INT64_MIN;
   };
 
+  static bool MayShareStore(const Node& own, const Node& other, int64_t now_ms);
   static Role RoleOf(const kv::v1::StatusResponse& status);
   // Returns the node that calls should use instead of `node`, if there is one. The caller holds mutex_.
   std::optional<size_t> FindPrimary(size_t node, int64_t now_ms) const;

@@ -3,6 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <atomic>
 #include <string>
 #include <utility>
@@ -61,17 +62,18 @@ TEST_F(FollowPrimaryTest, StatusStillGoesToTheFirstNode) {
   EXPECT_EQ(ReadFor(10), 2);
 }
 
-TEST_F(FollowPrimaryTest, AsksOnlyTheReplicaAndOnlyOnceASecond) {
+TEST_F(FollowPrimaryTest, AsksThePrimaryOnceAndTheReplicaOnceASecond) {
   EXPECT_EQ(ReadFor(100), 1);
   EXPECT_THAT(network_.asked, ::testing::IsEmpty());
   EXPECT_EQ(ReadFor(3000), 1);
-  EXPECT_THAT(network_.asked, ::testing::ElementsAre(2, 2, 2));
+  EXPECT_THAT(network_.asked, ::testing::ElementsAre(2, 1, 2, 2));
 }
 
 TEST_F(FollowPrimaryTest, ASlowPrimaryKeepsItsAttemptWhileTheReplicaIsAskedEvery100Ms) {
   network_.Add(absl::OkStatus(), Reach::kSent, 1900);
   EXPECT_EQ(client_.Increment("x", 1).attempts, 1);
-  EXPECT_EQ(network_.asked, std::vector<int>(19, 2));
+  EXPECT_EQ(std::ranges::count(network_.asked, 1), 1);
+  EXPECT_EQ(std::ranges::count(network_.asked, 2), 19);
 }
 
 TEST_F(FollowPrimaryTest, CancelsAWaitingWriteAndRetriesItAtTheNewPrimary) {
@@ -112,12 +114,12 @@ TEST_F(FollowPrimaryTest, AvoidsAPrimaryThatHasFailedForAWhile) {
   EXPECT_EQ(ReadFor(1000), 1);
 }
 
-TEST_F(FollowPrimaryTest, AsksAClusterOnlyOnce) {
+TEST_F(FollowPrimaryTest, AsksEachNodeOfAClusterOnlyOnce) {
   network_.shape = Shape::kCluster;
   network_.pair_at.clear();
   network_.Add(absl::OkStatus(), Reach::kSent, 1900);
   EXPECT_EQ(ReadFor(3000), 1);
-  EXPECT_EQ(network_.asked.size(), 1u);
+  EXPECT_EQ(network_.asked.size(), 2u);
 }
 
 TEST_F(FollowPrimaryTest, DoesNotKeepAskingForAUserWithoutTheRoleRead) {
@@ -126,7 +128,30 @@ TEST_F(FollowPrimaryTest, DoesNotKeepAskingForAUserWithoutTheRoleRead) {
   TakeOver(2, Consent::kOfWitness);
   network_.Add(absl::OkStatus(), Reach::kSent, 1900);
   EXPECT_EQ(ReadFor(3000), 1);
-  EXPECT_EQ(network_.asked.size(), 1u);
+  EXPECT_EQ(network_.asked.size(), 2u);
+}
+
+TEST(PrimaryTrackerTest, FollowsOnlyThePrimaryOfItsOwnPairUnlessItsNodeHasNeverResponded) {
+  for (const bool responds : {true, false}) {
+    FakeNetwork network;
+    const auto get_status = [&](size_t node, int64_t,
+                                const CancelCheck&) -> absl::StatusOr<kv::v1::StatusResponse> {
+      if (node == 0 && !responds) return absl::DeadlineExceededError("it hangs");
+      kv::v1::StatusResponse status;
+      status.set_shape(kv::v1::SHAPE_PAIR);
+      status.set_node_id(node == 0 ? "A" : "B");
+      status.set_cluster_id(node == 0 ? "own" : "foreign");
+      status.mutable_pair()->set_primary(status.node_id());
+      status.mutable_pair()->mutable_witness()->set_vouches(node == 1);
+      return status;
+    };
+    PrimaryTracker tracker(2, get_status, network.time, network.Environment().start_thread);
+    EXPECT_EQ(tracker.Choose(0), 0u);
+    network.time->SleepMs(PrimaryTracker::kUrgentIntervalMs);
+    EXPECT_EQ(tracker.Choose(0), 0u);
+    network.time->SleepMs(PrimaryTracker::kIdWaitMs);
+    EXPECT_EQ(tracker.Choose(0), responds ? 0u : 1u);
+  }
 }
 
 TEST(PrimaryTrackerTest, DoesNotAlternateBetweenTwoAddressesOfThePrimary) {
@@ -150,7 +175,7 @@ TEST(PrimaryTrackerTest, DoesNotAlternateBetweenTwoAddressesOfThePrimary) {
   EXPECT_LE(moves, 1);
 }
 
-TEST(PrimaryTrackerTest, AHangingNodeHasOneCheckInFlightWhichTheDestructorCancels) {
+TEST(PrimaryTrackerTest, EachHangingNodeHasOneCheckInFlightWhichTheDestructorCancels) {
   const auto time = std::make_shared<FakeTime>();
   std::atomic<int> checks{0};
   const auto hang = [&](size_t, int64_t, const CancelCheck& should_cancel) {
@@ -165,7 +190,7 @@ TEST(PrimaryTrackerTest, AHangingNodeHasOneCheckInFlightWhichTheDestructorCancel
       time->SleepMs(PrimaryTracker::kRoutineIntervalMs);
     }
   }
-  EXPECT_EQ(checks, 1);
+  EXPECT_EQ(checks, 2);
 }
 
 }  // namespace

@@ -3,12 +3,15 @@ node that has been replaced.
 
 The tracker sends Status to the servers other than the one in use. These *role checks* run in the background: once a
 second while the client is in use, and every 0.1 s while an operation has waited that long. The server in use is asked
-only if another server claims to be the primary, so a healthy primary gets no role checks.
+once for its cluster id, and after that only if another server claims to be the primary.
 
     another server reports that it               new attempts                              waiting attempts
     is the primary, with the witness's consent   go there                                  are interrupted
     is the primary                               go there if their server is its replica   continue
     belongs to a cluster                         stay, and there are no further checks     continue
+
+The tracker ignores a server with another cluster id than the server in use, because a stale name can lead to another
+pair. If the server in use has never responded, the tracker waits _ID_WAIT_S for that id.
 
 So a client stays with a primary that responds, even during a split brain. Safety does not depend on the tracker: a node
 that is not the primary forwards a call or rejects it.
@@ -30,6 +33,7 @@ from lamppost.kv.v1 import status_pb2
 _ROUTINE_INTERVAL_S = 1.0
 _URGENT_INTERVAL_S = 0.1  # Also how long an operation waits before it is urgent.
 _CHECK_TIMEOUT_S = 1.0
+_ID_WAIT_S = 0.25
 # For a witness, and for a node that denies Status to this user. An operator can change either.
 _REST_S = 60.0
 _MONITOR_PAUSE_MIN_S = 0.02
@@ -64,6 +68,13 @@ class _Node:
         self.checked_at = time.monotonic()  # The start of the latest check, or else of the first use.
         self.needs_follow_up = True  # The next routine check is due as early as an urgent one.
         self.check_from = -math.inf
+        self.cluster_id: Optional[str] = None  # From the latest check that has succeeded.
+        self.first_checked_at = math.inf
+
+    def may_share_store(self, other: "_Node") -> bool:
+        if self.cluster_id is not None:
+            return self.cluster_id == other.cluster_id
+        return time.monotonic() >= self.first_checked_at + _ID_WAIT_S
 
 
 class PrimaryTracker:
@@ -130,6 +141,8 @@ class PrimaryTracker:
             report = node.report
             if not report.is_primary or report.node_id == own.node_id:  # A node can have two addresses.
                 continue
+            if not self._nodes[server].may_share_store(node):
+                continue
             if report.role == _Role.PRIMARY_WITH_CONSENT:
                 is_outdated = own.is_primary and own.asked_at > report.asked_at
                 if not is_outdated:
@@ -144,7 +157,7 @@ class PrimaryTracker:
         self._nodes = self._nodes or {each: _Node() for each in self._servers}
         now = time.monotonic()
         checked = [other for other in self._servers if other is not server and self._start_check(other, now, interval_s)]
-        if any(self._nodes[other].report.is_primary for other in checked):
+        if any(self._nodes[other].report.is_primary or self._nodes[server].cluster_id is None for other in checked):
             self._start_check(server, now, _URGENT_INTERVAL_S)
 
     def _start_check(self, server: Server, now: float, interval_s: float) -> bool:
@@ -154,6 +167,7 @@ class PrimaryTracker:
         if now < max(due_at, node.check_from) or _is_running(node.checker):
             return False
         node.checked_at, node.needs_follow_up = now, False
+        node.first_checked_at = min(node.first_checked_at, now)
         node.checker = _start(self._check, server, now)
         return True
 
@@ -171,6 +185,7 @@ class PrimaryTracker:
         with GUARD.lock:
             self.is_pair |= status.shape == status_pb2.SHAPE_PAIR
             self._is_off |= not self.is_pair
+            node.cluster_id = status.cluster_id
             was_primary = node.report.is_primary
             node.report = _Report(_role_of(status), status.node_id, asked_at)
             node.needs_follow_up = node.report.is_primary and not was_primary  # To ask the server in use.

@@ -10,7 +10,7 @@ import unittest
 from unittest import mock
 
 import lamppost
-from lamppost import _connection, _link, _watch
+from lamppost import _connection, _link, _primary_tracker, _watch
 from servers import ServerTest, SharedPairTest, pair, pair_with_witness
 from tests.support.nodes import TIMEOUT_S, wait_for
 
@@ -38,13 +38,13 @@ class HealthyPairTest(SharedPairTest):
         type(self).primary, type(self).replica = self.replica, self.primary
         wait_for("the client to follow the handover", lambda: avoids(client, self.replica))
 
-    def test_asks_only_the_replica_and_at_most_once_a_second(self):
+    def test_asks_the_primary_once_and_the_replica_at_most_once_a_second(self):
         at_primary, at_replica, began = calls_at(self.primary, "Status"), calls_at(self.replica, "Status"), time.monotonic()
         # Otherwise a busy machine could make a call so slow that its checks are urgent.
         with mock.patch.object(self.client._store.tracker, "waiting", lambda *_, **__: contextlib.nullcontext()):
             wait_for("three checks", lambda: self.client.put(self.key, "") and calls_at(self.replica, "Status") >= at_replica + 3)
         self.assertGreater(time.monotonic() - began, 2)
-        self.assertEqual(calls_at(self.primary, "Status"), at_primary)
+        self.assertLessEqual(calls_at(self.primary, "Status"), at_primary + 1)
 
     def test_a_child_process_also_finds_the_primary(self):
         client = self.connect(self.replica, self.primary)
@@ -97,6 +97,16 @@ class FailoverTest(ServerTest):
 
         pool.submit(self.connect(primary, replica, timeout_s=HOUR_S).put, "visits", "new").result(TIMEOUT_S)
         self.assertEqual(entries.get(timeout=TIMEOUT_S).value, "new")
+
+    def test_ignores_the_primary_of_another_pair(self):
+        primary, _ = self.enterContext(pair())
+        gone, foreign, _ = self.enterContext(pair_with_witness())
+        gone.kill()
+        self.connect(foreign, timeout_s=TIMEOUT_S).put("x", "foreign")
+        self.enterContext(mock.patch.object(_primary_tracker, "_ID_WAIT_S", HOUR_S))  # For a busy machine.
+        client, checks = self.connect(primary, foreign), calls_at(foreign, "Status")
+        wait_for("three checks", lambda: client.put("x", "own") and calls_at(foreign, "Status") >= checks + 3)
+        self.assertEqual(self.connect(foreign).get("x"), "foreign")
 
     def test_stays_with_its_primary_during_a_split_brain(self):
         primary, replica = self.enterContext(pair())
