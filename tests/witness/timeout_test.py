@@ -158,6 +158,22 @@ class DefaultsTest(TimeoutTest):
                 time.sleep(10)
                 part.delay(0)
 
+    def test_a_replica_with_a_slow_disk_gets_back_in_sync(self):
+        nodes = self.start_hosts()
+        self.disks[0].delay(1.5)
+        self.a.cli("hand-over", "B")
+        self.assertIs(self.wait_until_protected(), self.b)
+        self.assert_roles_stay(*nodes)
+
+    def test_the_primary_stays_if_a_proxy_restarts_during_a_script(self):
+        a, _ = self.start_hosts()
+        script = self.send(a, "EVAL", "redis.call('SET', 'k', 1) while true do end", 0)
+        time.sleep(1)
+        with self.stopped(self.cable.opened_by_a, self.cable.opened_by_b):
+            script.read()  # The primary aborts the script in order to drop its replica.
+            time.sleep(1)
+        self.assertIs(self.wait_until_protected(), a)
+
     def test_the_roles_stay_through_a_long_script(self):
         nodes = self.start_hosts()
         script = "local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + 1 end return redis.call('INCR', 'scripts')"

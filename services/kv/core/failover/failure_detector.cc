@@ -61,9 +61,9 @@ bool FailureDetector::Receive(Heartbeat heartbeat) {
   return is_new || (!was_reached && contact_.reached_ms);
 }
 
+// A busy peer still counts as busy. If it is running, it needs time to interrupt its command and to claim.
 void FailureDetector::HintCrash(uint64_t now_ms) {
   contact_.crash_hint_ms = now_ms;
-  busy_ms_.reset();
 }
 
 void FailureDetector::Update(uint64_t now_ms, uint64_t grace_ms) {

@@ -166,7 +166,8 @@ const char* InSyncSet::WhyDrop(const Contact& contact) const {
   if (contact.state().is_stopping) return "is stopping";
   if (contact.state().service_level == ServiceLevel::kUnready && state() == State::kInSync)
     return "is missing data";
-  if (now_ms - follower_.followed_ms >= detector_.timeout_ms())
+  // This replica is reached, so it is not silent. It renews no lease while it fsyncs a new epoch.
+  if (now_ms - follower_.followed_ms >= detector_.patience_ms())
     return follower_.is_late ? "responds too slowly to renew the primary's lease" : detector_.WhyUnreached();
   if (follower_.lacks_rescue) return "is missing the writes of a rescue";
   const Peer& peer = replicator_.peers()[contact.index];
