@@ -159,8 +159,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} could not start again, because it cannot load its secret, TLS files or users"
-          runbook: docs/pair/troubleshooting.md#a-node-could-not-start-again
+          summary: "{{ $labels.instance }} would not start again, because it cannot load its secret, TLS files or users"
+          runbook: docs/pair/troubleshooting.md#a-node-would-not-start-again
       - alert: LamppostConflictsRising
         expr: increase(lamppost_kv_conflicts_total[1h]) > 100
         labels:

@@ -377,8 +377,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 could not start again, because it cannot load its secret, TLS files or users"
-              runbook: docs/pair/troubleshooting.md#a-node-could-not-start-again
+              summary: "a:1 would not start again, because it cannot load its secret, TLS files or users"
+              runbook: docs/pair/troubleshooting.md#a-node-would-not-start-again
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:

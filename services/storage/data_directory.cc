@@ -45,6 +45,8 @@ constexpr char kFormerPrefix[] = "before-";
 constexpr char kWaitingFolder[] = "restoring-waiting";
 constexpr char kEnteringFolder[] = "restoring-entering";
 constexpr char kLeavingFolder[] = "restoring-leaving";
+// Keeps the entries of a successor that belong to no store, such as the lost+found in a copy of a volume.
+constexpr char kRestPrefix[] = "restoring-rest-";
 
 // Whether this entry of a data directory belongs to no store. A server with a secret creates the folder tls
 // before it opens its store.
@@ -159,10 +161,11 @@ std::string RestorePrefix(const std::string& directory) {
   return directory + (IsFixedInPlace(directory) ? "/" : ".");
 }
 
-std::string NameFormerStore(const std::string& prefix) {
+// Returns an unused path that consists of the prefix and the time.
+std::string NameByTime(const std::string& prefix) {
   for (absl::Time time = absl::Now();; time += absl::Milliseconds(1)) {
-    const std::string path = absl::StrCat(prefix, kFormerPrefix,
-                                          absl::FormatTime("%Y-%m-%dT%H%M%E3SZ", time, absl::UTCTimeZone()));
+    const std::string path =
+        absl::StrCat(prefix, absl::FormatTime("%Y-%m-%dT%H%M%E3SZ", time, absl::UTCTimeZone()));
     if (access(path.c_str(), F_OK) != 0) return path;
   }
 }
@@ -201,11 +204,11 @@ std::error_code FinishReplacement(const fs::path& top, std::string* former) {
   }
   if (error || !fs::exists(entering, error)) return error;
   if (rmdir(leaving.c_str()) != 0 && errno != ENOENT)
-    error = RenameAndSync(leaving, *former = NameFormerStore(top.string() + "/"));
+    error = RenameAndSync(leaving, *former = NameByTime(top / kFormerPrefix));
   if (!error) error = MoveStoreFiles(entering, top);
   if (!error) fs::remove(entering / "LOCK", error);
   if (!error) fs::remove_all(entering / "tls", error);
-  if (!error) fs::remove(entering, error);
+  if (!error && rmdir(entering.c_str()) != 0) fs::rename(entering, NameByTime(top / kRestPrefix), error);
   return error ? error : SyncDirectory(top);
 }
 
@@ -224,7 +227,7 @@ std::error_code ReplaceDirectory(const std::string& directory, const std::string
                                  std::string* former) {
   std::error_code error;
   if (rmdir(directory.c_str()) != 0 && errno != ENOENT)
-    error = RenameAndSync(directory, *former = NameFormerStore(directory + "."));
+    error = RenameAndSync(directory, *former = NameByTime(directory + "." + kFormerPrefix));
   return error || successor.empty() ? error : RenameAndSync(successor, directory);
 }
 
@@ -304,7 +307,8 @@ std::vector<std::string> RestoreLeftovers(const std::string& directory) {
     for (fs::directory_iterator it(fs::path(start).parent_path(), error), end; it != end;
          it.increment(error)) {
       const std::string path = it->path();
-      const bool is_leftover = absl::StartsWith(path, start + kFormerPrefix) || path == start + kStagingName;
+      const bool is_leftover = absl::StartsWith(path, start + kFormerPrefix) ||
+                               path == start + kStagingName || absl::StartsWith(path, start + kRestPrefix);
       if (is_leftover && device_of(path) == device_of(directory)) paths.push_back(path);
     }
   }

@@ -154,6 +154,18 @@ TEST_P(ReplaceStoreTest, KilledUndoLosesNeitherStore) {
   }
 }
 
+TEST_P(ReplaceStoreTest, UndoKeepsOtherEntriesOfTheFormerStore) {
+  Reset();
+  const std::string former = ReplaceStore(directory_, Stage("new")).value();
+  std::filesystem::create_directory(former + "/lost+found");
+  WriteStore(former + "/before-1", "older");
+  ASSERT_TRUE(ReplaceStore(directory_, former).ok());
+  EXPECT_EQ(StoreIn(directory_), "old");
+  EXPECT_EQ(NamesOfFormerStores(), Names{"new"});
+  const std::string rest = GetParam() ? RestoreLeftovers(root_ + "/volume").back() : directory_;
+  EXPECT_EQ(StoreIn(rest + "/before-1"), "older");
+}
+
 INSTANTIATE_TEST_SUITE_P(DirectoryAndLink, ReplaceStoreTest, ::testing::Bool());
 
 }  // namespace

@@ -101,6 +101,33 @@ class RestoreTest(SiteTestCase):
             self.assert_served("later")
             self.setUp()
 
+    def test_only_one_command_runs_at_a_time(self):
+        for command in "restore --yes", "setup":
+            refusal = self.at("A", f"! flock /run/lamppost-setup.lock lamppost {command}")
+            self.assertIn("is running on this host", refusal)
+
+    def test_first_undo_stops_the_restored_data(self):
+        self.site.follow("Restore a backup")
+        self.assert_served("saved")
+        self.at("A", f"lamppost restore --yes --undo {self.former_stores('A')[0]}")
+        self.site.await_health("B", "(?s)^Unavailable: .*restore --undo")
+        self.at("B", f"lamppost restore --yes --undo {self.former_stores('B')[0]}")
+        self.assert_served("later")
+
+    def test_store_is_set_aside_on_a_mount_point(self):
+        self.at("B", "systemctl stop lamppost-kv@B")
+        self.site.follow("Set a store aside on a mount point")
+        self.at("B", f"test -e {VOLUME_OF_B}/before-*/CURRENT && ! test -e {VOLUME_OF_B}/CURRENT")
+        self.at("B", "systemctl start --no-block lamppost-kv@B")
+        self.assert_served("later")
+
+    def test_link_of_the_service_user_gives_no_access_to_other_files(self):
+        link = f"{VOLUME_OF_B}/before-link"
+        self.at("B", f"mkdir -p /srv/private && touch /srv/private/file && ln -s /srv/private {link}")
+        self.at("B", f"! lamppost restore --yes --undo {link}")
+        self.assertEqual(self.at("B", "ls /srv/private"), "file\n")
+        self.assert_served("later")
+
     def test_restored_store_stays_behind_a_symbolic_link(self):
         # systemd accepts no link in place of the unit's own directory.
         override = "/etc/systemd/system/lamppost-kv@A.service.d/link.conf"

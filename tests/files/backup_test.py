@@ -58,6 +58,12 @@ class RotationTest(unittest.TestCase):
         os.utime(self.backups / self.names()[0], long_ago)
         self.assert_attention(r"the backup of A is overdue \(the newest is from .* UTC\)")
 
+    def test_only_the_owner_can_read_a_backup(self):
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.backups.mkdir()
+        self.rotate()
+        self.assertEqual((self.backups / self.names()[0]).stat().st_mode & 0o777, 0o600)
+
     def test_failure_of_the_command_is_a_failed_backup(self):
         self.backups.mkdir()
         copies = self.node.folder / "copies"

@@ -207,9 +207,9 @@ TEST_F(AccessRevocationTest, EndsALinkToAPeerOfARevokedAuthority) {
   ASSERT_OK(cluster.WaitConverged());
   tls_.Replace("ca-A.crt", other_.Text("ca.crt"));
   int number = 0;
-  ASSERT_OK(WaitFor("A to report B as down", kPatience, [&] {
+  ASSERT_OK(WaitFor("A to report that it rejects B", kPatience, [&] {
     cluster.client("A")->Put("x", absl::StrCat(++number)).status().IgnoreError();
-    return cluster.PeerOf("A", "B").state() == v1::PEER_STATE_DOWN;
+    return cluster.PeerOf("A", "B").state() == v1::PEER_STATE_REFUSED;
   }));
   ASSERT_OK(cluster.client("A")->Put("secret", "1").status());
   EXPECT_EQ(cluster.client("B")->Text("secret"), std::nullopt);

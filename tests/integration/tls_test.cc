@@ -262,9 +262,9 @@ TEST_F(Tls, NodesRejectAPeerWithAnInvalidCertificate) {
       return absl::StrContains(node("A")->Log(), "the certificate is rejected: " + why);
     }));
     // A also rejects C when A opens the connection.
-    ASSERT_OK(WaitFor("A to report C as down", kPatience, [&] {
+    ASSERT_OK(WaitFor("A to report that it rejects C", kPatience, [&] {
       const v1::PeerStatus peer = cluster_->PeerOf("A", "C");
-      return peer.state() == v1::PEER_STATE_DOWN && absl::StrContains(peer.detail(), "handshake failed");
+      return peer.state() == v1::PEER_STATE_REFUSED && absl::StrContains(peer.detail(), "handshake failed");
     }));
     *node("C")->flags() = good;
   }

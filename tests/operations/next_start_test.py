@@ -41,7 +41,7 @@ class NextStartTest(ServerTest):
             path.unlink()
         else:
             path.write_text(content)
-        self.assertIn(path.name, self.await_health(asked, UNSAFE, f"Degraded: {name} could not start again"))
+        self.assertIn(path.name, self.await_health(asked, UNSAFE, f"Degraded: {name} would not start again"))
         self.assertEqual(self.run_cli(asked, "health", "--wait", "100ms").returncode, UNSAFE)
         self.assertEqual(owner.metric("lamppost_kv_file_unusable"), 1)
         self.assertEqual(self.run_cli(asked, "put", "x", "1").returncode, 0)
@@ -75,6 +75,10 @@ class SecretTest(NextStartTest):
         (b.folder / "access").unlink()
         wait_for("A to report B's file",
                  lambda: json.loads(self.run_cli(a, "status", "-o", "json").stdout)["peers"][0]["file_error"])
+
+        (a.folder / "secret").write_text(PROGRAMS.run("secret", "new"))
+        wait_for("A to name the secret", lambda: "different secrets" in self.run_cli(a, "health").stdout)
+        self.assertNotIn("--force", self.run_cli(a, "health").stdout)
 
 
 class CertificateTest(NextStartTest):

@@ -179,6 +179,20 @@ class RestoreTest(ServerTest):
         wait_until_in_sync(a, b)
         self.assertEqual(b.call("INCR", "id"), 2)
 
+    def test_unconfirmed_restore_leaves_an_active_pair_alone(self):
+        a, b, _, router = self.enterContext(three_hosts(*SHORT_WAIT))
+        backup, cluster_id = self.folder() / "backup", a.json("status")["cluster_id"]
+        a.cli("snapshot", "save", backup)
+        a.empty_disk()
+        wait_until_in_sync(b)
+        PROGRAMS.run("snapshot", "restore", backup, "--data-dir", a.data, "--id", "A")
+        (a.data / "PREDECESSORS").write_text(cluster_id + "\nunless-active\n")
+        with router.cut(a, b):
+            a.start()
+            wait_for("A to decide", lambda: not (a.data / "PREDECESSORS").exists())
+            self.assertEqual(b.json("status")["pair"]["witness"]["named"], ["B"])
+            self.assertEqual(b.call("INCR", "id"), 1)
+
     def test_witness_stops_the_old_data_after_a_restore(self):
         a, b, _, router = self.enterContext(three_hosts(*SHORT_WAIT))
         backup, cluster_id = self.folder() / "backup", a.json("status")["cluster_id"]

@@ -312,12 +312,13 @@ class ReplacementTest(SecretPairTest):
         foreign = new_secret()
         install(self.witness, foreign + new)
         wait_for_health("the witness still trusts")
-        add_record(2, "A/0000000000000001")
-        wait_for_health("^Healthy")
-        install(self.witness, foreign + old + new)
         follow_advice(self.witness, "the witness")
         wait_for_health("^Healthy")
-        self.assertEqual((self.witness.folder / "secret").read_text(), derive("witness", foreign + new))
+        self.assertEqual((self.witness.folder / "secret").read_text(), derive("witness", new))
+        install(self.witness, foreign + old + new)
+        wait_for_health("the witness still trusts")
+        add_record(2, "A/0000000000000001")
+        wait_for_health("^Healthy")
 
     def test_a_shared_witness_serves_each_cluster_that_it_has_a_line_for(self):
         self.start_servers()

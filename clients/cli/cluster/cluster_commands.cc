@@ -26,6 +26,7 @@
 #include "services/common/enum_word.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/store/record.h"
 
 namespace lamppost::cli {
 namespace {
@@ -737,7 +738,9 @@ std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
     absl::StrAppend(&warning, node_id,
                     " cannot resolve the name of the other node, which may still be serving.\n");
   const auto& named = survivor.pair().witness().named();
-  if (named.size() == 1 && named[0] != survivor.node_id()) {
+  if (named.size() == 1 && named[0] == kv::kRestoredPair) {
+    warning += "A restore or an undo has replaced this data, and the other node may still be running.\n";
+  } else if (named.size() == 1 && named[0] != survivor.node_id()) {
     const std::string peer_id = Printable(named[0]);
     absl::StrAppend(&warning, "The witness names only ", peer_id, ", so ", peer_id, " has served without ",
                     node_id, ". Its writes from that time will be lost, and it may still be running.\n");

@@ -176,7 +176,7 @@ std::string WhyWitnessRefuses(const kv::v1::StatusResponse& status) {
     return "the witness has a record from an incompatible release";
   if (!witness.answers()) return "the witness is unavailable";
   if (witness.named().empty()) return "the witness has no record of its data";
-  if (witness.named(0) == kv::kRestoredPair) return "its peer has restored a backup";
+  if (witness.named(0) == kv::kRestoredPair) return "a restore or an undo has replaced its pair";
   return absl::StrCat("the witness has allowed ", witness.named(0), " to run without a replica");
 }
 
@@ -270,7 +270,7 @@ constexpr char kCut[] = "docs/pair/troubleshooting.md#the-network-is-partitioned
 constexpr char kClosedPort[] = "docs/pair/troubleshooting.md#a-port-is-closed";
 constexpr char kBehind[] = "docs/pair/troubleshooting.md#a-node-is-behind";
 constexpr char kName[] = "docs/pair/troubleshooting.md#a-name-does-not-resolve";
-constexpr char kFile[] = "docs/pair/troubleshooting.md#a-node-could-not-start-again";
+constexpr char kFile[] = "docs/pair/troubleshooting.md#a-node-would-not-start-again";
 constexpr char kRecord[] = "docs/pair/troubleshooting.md#the-witness-has-an-incompatible-record";
 constexpr char kEmptyStart[] = "docs/pair/troubleshooting.md#the-nodes-have-started-empty";
 constexpr char kSlow[] = "docs/pair/troubleshooting.md#a-node-is-slow";
@@ -419,9 +419,11 @@ class FindingSearch {
     Add(section::kRestore,
         {has_backup
              ? absl::StrCat(id, " has restored a backup, and needs 'lamppost restore --join' on its peer")
-             : absl::StrCat(id, " has the data from before a restore"),
-         "Run 'lamppost restore --join' on the node with the old data. If another host has replaced that "
-         "node, shut the old host down instead."});
+             : absl::StrCat(id, " has the data from before a restore or an undo"),
+         "To finish a restore, run 'lamppost restore --join' on the node with the old data. If another host "
+         "has replaced that node, shut the old host down instead. To finish an undo, run 'lamppost restore "
+         "--undo DIR' on the node that still has the restored data; if that node is lost or has no former "
+         "store, see docs/pair/troubleshooting.md#undo-a-restore."});
   }
 
   void FindImpairment(const kv::v1::StatusResponse& status) {
@@ -689,7 +691,7 @@ class FindingSearch {
     const auto add = [this](const std::string& name, const std::string& error) {
       if (error.empty()) return;
       Add(section::kFile,
-          {absl::StrCat(name, " could not start again, because it cannot load a file (", error, ")"),
+          {absl::StrCat(name, " would not start again, because it cannot load a file (", error, ")"),
            absl::StrCat("Fix the file on the host of ", name, " before any restart.")});
     };
     for (const kv::v1::StatusResponse* status : cluster_.answers())

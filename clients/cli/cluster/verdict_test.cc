@@ -334,7 +334,7 @@ TEST_F(VerdictTest, NamesOnlyAForceThatTheCommandAccepts) {
 TEST_F(VerdictTest, NamesAnUnusableFileAlsoIfOnlyAPeerReportsIt) {
   const std::string error = "file_error: 'access: bad role'";
   const std::string rest =
-      " could not start again, because it cannot load a file (access: bad role); A is the primary.";
+      " would not start again, because it cannot load a file (access: bad role); A is the primary.";
   EXPECT_EQ(Sentence({Answer('A', "B", in_sync_, error)}), "Degraded: B" + rest);
   EXPECT_EQ(Sentence({Answer('A', "B", in_sync_ + Pair("witness { answers: true " + error + " }"))}),
             "Degraded: the witness" + rest);
@@ -359,6 +359,21 @@ TEST_F(VerdictTest, AnUnresolvedNameIsTheOnlyCauseAndLeadsToNoForce) {
     EXPECT_THAT(FormatVerdict(verdict, Colour::kOff) + NextStep(verdict),
                 ::testing::Not(::testing::ContainsRegex("--force|is down|partition|firewall")));
   }
+}
+
+TEST_F(VerdictTest, APeerThatFailsTheHandshakeIsNotDownAndLeadsToNoForce) {
+  const Verdict verdict = JudgeCluster(
+      {Answer('A', "B", "state: NODE_STATE_JOINING" + Pair(""),
+              "state: PEER_STATE_REFUSED health: HEALTH_UNREACHABLE detail: 'different secrets'")});
+  EXPECT_THAT(verdict.sentence, ::testing::HasSubstr("different secrets"));
+  EXPECT_THAT(FormatVerdict(verdict, Colour::kOff) + NextStep(verdict),
+              ::testing::Not(::testing::ContainsRegex("force|is down")));
+}
+
+TEST_F(VerdictTest, AReplacedPairMayNeedAJoinOrAnUndo) {
+  const std::string replaced = Pair("epoch: 3 witness { url: 'w' answers: true named: 'a-restored-pair' }");
+  EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", "state: NODE_STATE_JOINING" + replaced, kLost)})),
+              ::testing::ContainsRegex("restore --join.*restore --undo"));
 }
 
 TEST_F(VerdictTest, ListsLeftoversOnlyIfTheDiskIsShort) {

@@ -5,6 +5,7 @@
 #include <ifaddrs.h>
 #include <netdb.h>
 #include <pwd.h>
+#include <sys/file.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -17,7 +18,10 @@
 #include <optional>
 #include <vector>
 
+#include "absl/cleanup/cleanup.h"
+#include "absl/functional/function_ref.h"
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
@@ -42,6 +46,7 @@ namespace lamppost::cli {
 namespace {
 
 constexpr char kServiceUser[] = "lamppost";
+constexpr char kLockPath[] = "/run/lamppost-setup.lock";
 constexpr int64_t kAnswerTimeoutMs = 5'000;
 constexpr int64_t kStartTimeoutMs = 60'000;
 
@@ -87,8 +92,13 @@ absl::StatusOr<ServerFacts> FactsOfServer(const Address& address, const security
                        .has_deleted_files = status.files_deleted(),
                        .is_forced = status.pair().witness().forced(),
                        .store_bytes = status.store_bytes()};
-  if (const kv::v1::DiskStatus& disk = status.disk(); disk.capacity_bytes() > 0)
-    facts.disk = {disk.out_of_inodes() ? 0 : disk.free_bytes(), disk.needed_bytes(), disk.reserve_bytes()};
+  if (const kv::v1::DiskStatus& disk = status.disk(); disk.capacity_bytes() > 0) {
+    facts.disk = {disk.free_bytes(), disk.needed_bytes(), disk.reserve_bytes()};
+    if (disk.inodes() > 0) facts.disk->free_inodes = disk.free_inodes();
+  }
+  facts.has_former_store =
+      std::ranges::any_of(status.disk().restore_leftovers(),
+                          [](const std::string& path) { return absl::StrContains(path, "before-"); });
   if (status.backup().has_restorable_at())
     facts.newest_backup = absl::FromUnixSeconds(status.backup().restorable_at().seconds());
   for (const kv::v1::PeerStatus& peer : status.peers()) {
@@ -180,7 +190,9 @@ int TryToConnect(const std::string& ip, int port) {
 
 class RealSetupHost : public SetupHost {
  public:
-  explicit RealSetupHost(Context* context) : context_(context) {}
+  // Takes ownership of the descriptor of the locked kLockPath.
+  RealSetupHost(Context* context, int lock_fd) : context_(context), lock_fd_(lock_fd) {}
+  ~RealSetupHost() override { close(lock_fd_); }
 
   std::optional<std::string> Read(const std::string& path) override {
     std::error_code error;
@@ -214,18 +226,22 @@ class RealSetupHost : public SetupHost {
     return kv::FindNewestBackup(kBackupFolder).value_or(kv::DatedBackup()).path;
   }
 
-  absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) override {
+  absl::StatusOr<DiskFacts> MeasureVolume(const std::string& directory) override {
     namespace fs = std::filesystem;
     std::error_code error, ignored;
     fs::path existing = fs::absolute(directory, error);
     while (existing.has_relative_path() && !fs::exists(fs::symlink_status(existing, ignored)))
       existing = existing.parent_path();
-    absl::StatusOr<uint64_t> bytes = kv::FreeBytes(existing);
-    if (!bytes.ok()) return bytes;
+    absl::StatusOr<kv::DiskSpace> space = kv::MeasureDisk(existing);
+    if (!space.ok()) return space.status();
     for (fs::directory_iterator it(kv::StagingDirectory(directory), error), end; it != end;
-         it.increment(error))
-      *bytes += it->is_regular_file(ignored) ? it->file_size(ignored) : 0;
-    return bytes;
+         it.increment(error)) {
+      space->free_bytes += it->is_regular_file(ignored) ? it->file_size(ignored) : 0;
+      ++space->free_inodes;
+    }
+    DiskFacts disk = {.free_bytes = space->free_bytes};
+    if (space->inodes > 0) disk.free_inodes = space->free_inodes;
+    return disk;
   }
 
   std::vector<std::string> FormerStores(const std::string& directory) override {
@@ -302,6 +318,7 @@ class RealSetupHost : public SetupHost {
   }
 
   Context* const context_;
+  const int lock_fd_;
 };
 
 // The file has its final owner and mode before it gets its name.
@@ -342,21 +359,59 @@ absl::Status ReplaceMember(const Server& self, const Server& replaced, const sec
                                           "; fix that, and run this command again"));
 }
 
-absl::Status RestoreInto(const std::string& directory, const Server& self, const DataExchange& data) {
-  const kv::RestorePlan plan = {.file = data.backup,
-                                .data_directory = directory,
-                                .node_id = self.id,
-                                .cluster = data.cluster,
-                                .new_cluster_id = std::max<uint64_t>(RandomNumber(), 1),
-                                .free_bytes_min = data.free_bytes_min};
-  absl::Status status = kv::RestoreDirectory(plan).status();
-  if (status.ok() && !data.predecessors.empty()) {
-    status = InstallFile({absl::StrCat(directory, "/", kv::kPredecessorsFile),
-                          absl::StrJoin(data.predecessors, "\n") + "\n", SetupFile::Reader::kService},
-                         *getpwnam(kServiceUser));
+// Suppose that the data directory is a mount point, so that a restore works inside a directory of the service
+// user. That user could swap an entry for a symbolic link, and make root write or move any file. So if the
+// service user owns `folder`, the whole process runs `step` with only the rights of that user.
+absl::Status WithRightsOfOwner(const std::string& folder, absl::FunctionRef<absl::Status()> step) {
+  const passwd service = *getpwnam(kServiceUser);
+  struct stat info {};
+  if (stat(folder.c_str(), &info) != 0 || info.st_uid != service.pw_uid) return step();
+  const absl::Cleanup become_root = [group = getegid()] {
+    if (seteuid(0) != 0 || setegid(group) != 0) std::abort();
+  };
+  if (setegid(service.pw_gid) != 0 || seteuid(service.pw_uid) != 0)
+    return Refusal("cannot act as the user ", kServiceUser, ": ", std::strerror(errno));
+  return step();
+}
+
+// Never follows a symbolic link in the store. The caller syncs the file.
+absl::Status WritePredecessors(const std::string& store, const DataExchange& data) {
+  if (data.predecessors.empty()) return absl::OkStatus();
+  const std::string path = absl::StrCat(store, "/", kv::kPredecessorsFile);
+  std::string text = absl::StrJoin(data.predecessors, "\n") + "\n";
+  if (data.spares_active_predecessors) absl::StrAppend(&text, kv::kUnlessActive, "\n");
+  unlink(path.c_str());
+  const int fd = open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  const bool is_written = fd >= 0 && fchmod(fd, 0644) == 0 &&
+                          write(fd, text.data(), text.size()) == static_cast<ssize_t>(text.size());
+  const std::string reason = std::strerror(errno);
+  if (fd >= 0) close(fd);
+  if (is_written) return absl::OkStatus();
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
+      absl::StrCat("cannot write ", path, ": ", reason, "; fix that, and run this command again"));
+}
+
+// Makes `store`, an entry of `folder`, ready to replace the node's store. With a backup, first creates it.
+absl::Status PrepareStore(const std::string& folder, const std::string& store, const Server& self,
+                          const DataExchange& data) {
+  absl::Status status;
+  if (!data.backup.empty()) {
+    // Perhaps only root can read the backup.
+    const int fd = open(data.backup.c_str(), O_RDONLY | O_CLOEXEC);
+    const kv::RestorePlan plan = {.file = data.backup,
+                                  .data_directory = store,
+                                  .node_id = self.id,
+                                  .cluster = data.cluster,
+                                  .new_cluster_id = kv::RestoredClusterId(RandomNumber()),
+                                  .free_bytes_min = data.free_bytes_min,
+                                  .descriptor = fd};
+    status = WithRightsOfOwner(folder, [&] { return kv::RestoreDirectory(plan).status(); });
+    if (fd >= 0) close(fd);
   }
-  if (status.ok()) status = RunToItsEnd({"chown", "-R", absl::StrCat(kServiceUser, ":"), directory});
-  return status.ok() ? RunToItsEnd({"sync", "-f", directory}) : status;
+  if (status.ok()) status = RunToItsEnd({"chown", "-R", absl::StrCat(kServiceUser, ":"), store});
+  if (status.ok()) status = WithRightsOfOwner(folder, [&] { return WritePredecessors(store, data); });
+  return status.ok() ? RunToItsEnd({"sync", "-f", folder}) : status;
 }
 
 // The node serves until the restored store is complete. If its host restarts in the middle of the
@@ -364,19 +419,26 @@ absl::Status RestoreInto(const std::string& directory, const Server& self, const
 absl::StatusOr<std::string> ExchangeData(const Server& self, const DataExchange& data) {
   CreateFolder(kDataFolder);
   const std::string staging = kv::StagingDirectory(data.directory);
-  std::error_code ignored;
-  std::filesystem::remove_all(staging, ignored);  // Of an interrupted run.
-  absl::Status status = data.backup.empty() ? absl::OkStatus() : RestoreInto(staging, self, data);
+  const std::string folder = std::filesystem::absolute(staging).parent_path();
+  const std::string successor = data.backup.empty() ? data.former_store : staging;
+  const auto remove_staging = [&] {
+    std::error_code ignored;
+    std::filesystem::remove_all(staging, ignored);
+    return absl::OkStatus();
+  };
+  absl::Status status = WithRightsOfOwner(folder, remove_staging);  // Of an interrupted run.
+  if (status.ok() && !successor.empty()) status = PrepareStore(folder, successor, self, data);
   if (status.ok()) status = RunToItsEnd({"systemctl", "stop", self.Unit()});
   if (!status.ok()) {
-    std::filesystem::remove_all(staging, ignored);
+    WithRightsOfOwner(folder, remove_staging).IgnoreError();
     return status;
   }
-  const absl::StatusOr<std::string> former =
-      kv::ReplaceStore(data.directory, data.backup.empty() ? data.former_store : staging);
-  if (former.ok()) return former;
-  return WithMessage(former.status(), absl::StrCat(former.status().message(), "; ", self.id,
-                                                   " is stopped. Fix that, and run this command again"));
+  absl::StatusOr<std::string> former;
+  status = WithRightsOfOwner(folder,
+                             [&] { return (former = kv::ReplaceStore(data.directory, successor)).status(); });
+  if (status.ok()) return former;
+  return WithMessage(status, absl::StrCat(status.message(), "; ", self.id,
+                                          " is stopped. Fix that, and run this command again"));
 }
 
 }  // namespace
@@ -385,7 +447,13 @@ absl::StatusOr<std::unique_ptr<SetupHost>> OpenRealHost(Context* context) {
   if (geteuid() != 0) return Refusal("this command changes a service; run it as root, or with sudo");
   if (getpwnam(kServiceUser) == nullptr || access("/run/systemd/system", F_OK) != 0)
     return Refusal("this command needs systemd and the installed package; see docs/pair/packages.md");
-  return std::make_unique<RealSetupHost>(context);
+  const int lock_fd = open(kLockPath, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+  if (lock_fd < 0) return Refusal("cannot open ", kLockPath, ": ", std::strerror(errno));
+  auto host = std::make_unique<RealSetupHost>(context, lock_fd);
+  if (flock(lock_fd, LOCK_EX | LOCK_NB) != 0)
+    return Refusal(
+        "another 'lamppost setup' or 'lamppost restore' is running on this host; wait until it has finished");
+  return host;
 }
 
 absl::StatusOr<std::string> Install(const HostChanges& changes, const security::Secret& secret) {

@@ -13,7 +13,8 @@
 
 namespace lamppost::cli {
 
-// The error says what this host or user lacks. The context must outlive the result.
+// Locks out any other `setup` or `restore` on this host for as long as the result exists. The error says what
+// this host or user lacks. The context must outlive the result.
 absl::StatusOr<std::unique_ptr<SetupHost>> OpenRealHost(Context* context);
 
 // Takes all steps before the commands. Returns the folder with the node's former data, or an empty string.

@@ -207,6 +207,16 @@ int PrintSaved(Context* context, const SavedSnapshot& saved, const std::string& 
                                  " to ", file, ", ", facts.bytes, " bytes\n"));
 }
 
+// Only the owner may read the file, because a snapshot has all data, and the hashes of the passwords.
+absl::StatusOr<std::unique_ptr<AtomicFile>> CreateSnapshotFile(const std::string& path) {
+  absl::StatusOr<std::unique_ptr<AtomicFile>> file = AtomicFile::Create(path);
+  if (!file.ok() || IsStandardOutput(path)) return file;
+  struct stat info {};
+  const int fd = (*file)->descriptor();
+  if (fstat(fd, &info) == 0 && S_ISREG(info.st_mode)) fchmod(fd, S_IRUSR | S_IWUSR);
+  return file;
+}
+
 int RunSave(Context* context) {
   const std::string& file = context->arguments().snapshot.file;
   if (IsStandardOutput(file) && context->io().out_kind == OutputKind::kTerminal)
@@ -215,13 +225,9 @@ int RunSave(Context* context) {
   const bool is_as_is = context->arguments().snapshot.is_as_is;
   if (is_as_is && context->arguments().nodes.size() != 1)
     return context->ReportUsage("--as-is saves a single node; name only that node in --node");
-  const auto output = AtomicFile::Create(file);
+  const auto output = CreateSnapshotFile(file);
   if (!output.ok()) return context->ReportUsage(output.status().message());
-  struct stat info {};
-  const int fd = (*output)->descriptor();
-  if (!IsStandardOutput(file) && fstat(fd, &info) == 0 && S_ISREG(info.st_mode))
-    fchmod(fd, S_IRUSR | S_IWUSR);
-  DiskGuard guard(context, fd);
+  DiskGuard guard(context, (*output)->descriptor());
   const SnapshotSource source =
       is_as_is ? SnapshotSource{kv::v1::SNAPSHOT_CONDITION_NONE} : ChooseSource(context);
   SavedSnapshot saved;
@@ -248,7 +254,7 @@ int SaveIntoFolder(Context* context, const std::filesystem::path& folder, int fo
   remove_parts();
   const absl::Cleanup remove_own_part = remove_parts;
   const std::string unnamed = folder / kv::kIncomingBackupFile;  // The name depends on the number of keys.
-  const auto output = AtomicFile::Create(unnamed);
+  const auto output = CreateSnapshotFile(unnamed);
   if (!output.ok()) return context->ReportUsage(output.status().message());
   if (const int exit_code = Save(context, {}, output->get(), guard, saved); exit_code != kExitDone)
     return exit_code;
@@ -397,7 +403,7 @@ int RunRestoreDirectory(Context* context) {
   plan.data_directory = arguments.data_directory;
   plan.node_id = arguments.node_id;
   plan.cluster = arguments.cluster;
-  if (!arguments.is_same_cluster) plan.new_cluster_id = std::max<uint64_t>(RandomNumber(), 1);
+  if (!arguments.is_same_cluster) plan.new_cluster_id = kv::RestoredClusterId(RandomNumber());
   plan.on_progress = FileProgress(context);
   const absl::StatusOr<kv::SnapshotFacts> facts = kv::RestoreDirectory(plan);
   if (!facts.ok()) {

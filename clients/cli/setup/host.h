@@ -18,11 +18,12 @@
 
 namespace lamppost::cli {
 
-// The volume of a running node, as in DiskStatus.
+// The volume of a data directory, as in DiskStatus. Only a running node knows what it needs and reserves.
 struct DiskFacts {
   uint64_t free_bytes = 0;
   uint64_t needed_bytes = 0;
   uint64_t reserve_bytes = 0;
+  std::optional<uint64_t> free_inodes = {};  // Unset: the file system has no fixed number of inodes.
 };
 
 // What a running server says about itself.
@@ -44,6 +45,7 @@ struct ServerFacts {
   uint64_t store_bytes = 0;
   std::optional<DiskFacts> disk = {};            // Unset: the node cannot measure its volume.
   std::optional<absl::Time> newest_backup = {};  // Of the backup that `lamppost restore` would choose there.
+  bool has_former_store = false;
 
   bool MayLackWrites() const { return is_pair && !is_primary && !is_new; }
   // Only a restored store has a cluster id before it has met its peer. After a force, it is no longer new.
@@ -75,9 +77,9 @@ class SetupHost {
   virtual absl::StatusOr<BackupFacts> ReadBackup(const std::string& path) = 0;
   // Returns the path of the newest backup with keys in kBackupFolder, or an empty string.
   virtual std::string NewestBackup() = 0;
-  // Returns the free space on the volume of a data directory, which need not exist yet. The unfinished store
+  // Returns what is free on the volume of a data directory, which need not exist yet. The unfinished store
   // of an interrupted restore counts as free, because the next restore deletes it.
-  virtual absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) = 0;
+  virtual absl::StatusOr<DiskFacts> MeasureVolume(const std::string& directory) = 0;
   // Returns the paths of the stores that earlier restores have taken out of this data directory.
   virtual std::vector<std::string> FormerStores(const std::string& directory) = 0;
   // Whether the name or IP address belongs to an interface of this host.
@@ -113,9 +115,10 @@ struct DataExchange {
   // At most one of these two paths is set. With neither, the node starts without data.
   std::string backup;
   std::string former_store = {};
-  // With a backup: the cluster ids of the old data, whose nodes the witness must no longer let serve.
+  // With either path: the cluster ids of the replaced data, whose nodes the witness must no longer let serve.
   std::set<std::string> predecessors = {};
-  uint64_t free_bytes_min = 0;  // With a backup: the space that restoring it must leave free.
+  bool spares_active_predecessors = false;  // The restore may be a drill; see kv::kUnlessActive.
+  uint64_t free_bytes_min = 0;              // With a backup: the space that restoring it must leave free.
 };
 
 // Restarts the server, so that it takes its changed settings.

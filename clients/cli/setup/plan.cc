@@ -500,10 +500,8 @@ class Planner {
     exchange_->free_bytes_min = space.AddOwn(self_.id, settings, /*running_needed_bytes=*/0, host_);
     if (absl::Status status = space.Result(); !status.ok()) return status;
     absl::StatusOr<std::string> about_witness = "";
-    if (layout_.witness) {
-      exchange_->predecessors = {backup_->cluster_id};
-      about_witness = CheckWitnessIsFree(*layout_.witness, *backup_, request_.is_forced, host_);
-    }
+    if (layout_.witness)
+      about_witness = ReplacePairOfBackup(*layout_.witness, *backup_, request_.is_forced, host_, &*exchange_);
     if (!about_witness.ok()) return about_witness.status();
     return host_->Confirm(absl::StrCat(DescribeRestore(request_.backup, *backup_), *about_witness,
                                        "Unless this is a drill, the old hosts must stay off.\n"));

@@ -71,10 +71,13 @@ struct FakeHost : SetupHost {
                        "saved",           100 * kMiB};
   }
   std::string NewestBackup() override { return files.contains("/daily") ? "/daily" : ""; }
-  absl::StatusOr<uint64_t> FreeBytes(const std::string&) override { return free_bytes; }
+  absl::StatusOr<DiskFacts> MeasureVolume(const std::string&) override {
+    return DiskFacts{.free_bytes = free_bytes, .free_inodes = free_inodes};
+  }
   std::vector<std::string> FormerStores(const std::string&) override { return former_stores; }
   absl::StatusOr<bool> IsUsingWitness(const std::string& cluster_id, const Address& witness) override {
     if (!network->contains(witness.host)) return absl::UnavailableError("no route");
+    if (!network->at(witness.host).running) return absl::UnavailableError("refused");
     return network->at(witness.host).active_pairs.contains(cluster_id);
   }
   absl::Status Confirm(const std::string& lines) override {
@@ -91,6 +94,7 @@ struct FakeHost : SetupHost {
   std::optional<SetupPlan> running;
   ServerFacts state = {.id = "", .is_primary = true};  // Of the running server, besides its layout.
   uint64_t free_bytes = 10'000 * kMiB;
+  std::optional<uint64_t> free_inodes;
   std::vector<std::string> former_stores;
   std::set<std::string> active_pairs;  // Of a witness.
   std::string typed;
@@ -674,6 +678,24 @@ TEST_F(RestorePlanTest, SaysHowMuchSpaceIsMissingOnEachHost) {
   EXPECT_THAT(Outcome("b", join_), HasSubstr("on B needs 28.0 MiB more"));
 }
 
+// A store of 100 MiB needs 44 inodes, and its node keeps 32 free.
+TEST_F(RestorePlanTest, SaysHowManyInodesAreMissingOnEachHost) {
+  hosts_["a"].free_inodes = 75;
+  hosts_["b"].state.disk = {.free_bytes = 1000 * kMiB, .free_inodes = 0};
+  EXPECT_THAT(Outcome("a", {}),
+              AllOf(HasSubstr("on A needs 1 more free inodes"), HasSubstr("on B needs 76 more free inodes"),
+                    Not(HasSubstr("more free space"))));
+  hosts_["a"].free_inodes = hosts_["b"].state.disk->free_inodes = 76;
+  EXPECT_EQ(Outcome("a", {}), "/daily");
+}
+
+TEST_F(RestorePlanTest, FullVolumeOfAStoppedNodeMayHaveTheRestoredStoreAlready) {
+  hosts_["a"].free_bytes = 0;
+  EXPECT_THAT(Outcome("a", {}), Not(HasSubstr("lamppost setup")));
+  hosts_["a"].running.reset();
+  EXPECT_THAT(Outcome("a", {}), HasSubstr("'lamppost setup' starts A with it"));
+}
+
 TEST_F(RestorePlanTest, LeavesTheRunningNodeItsSpace) {
   hosts_["a"].state.disk = {.needed_bytes = 600 * kMiB};
   hosts_["a"].free_bytes = 650 * kMiB;
@@ -703,6 +725,31 @@ TEST_F(RestorePlanTest, StoppedPairDoesNotDisplaceTheRunningPairOfItsBackup) {
   hosts_.erase("w");
   EXPECT_EQ(Outcome("a", {}), "/daily");
   EXPECT_THAT(hosts_["a"].shown, HasSubstr("Not checked: whether the pair of this backup still uses"));
+}
+
+TEST_F(RestorePlanTest, StoppedWitnessLeavesTheCheckToTheRestoredNode) {
+  EXPECT_FALSE(PlanRestore({}, &hosts_["a"]).value().changes.data->spares_active_predecessors);
+  for (const char* name : {"a", "b", "w"}) hosts_[name].running.reset();
+  hosts_["w"].ports.clear();
+  for (const bool is_forced : {false, true}) {
+    const RestorePlan plan = PlanRestore({.backup = "", .is_forced = is_forced}, &hosts_["a"]).value();
+    EXPECT_EQ(plan.changes.data->spares_active_predecessors, !is_forced);
+    EXPECT_THAT(hosts_["a"].shown, HasSubstr("Not checked: whether the pair of this backup still uses"));
+  }
+}
+
+TEST_F(RestorePlanTest, UndoEndsTheRestoredPairAndSaysWhatThePeerNeeds) {
+  const RestoreRequest undo = {.backup = "", .former_store = "/var/lib/lamppost/kv-A.before-1"};
+  hosts_["a"].former_stores = {undo.former_store};
+  EXPECT_THAT(PlanRestore(undo, &hosts_["a"]).value().changes.data->predecessors, ElementsAre("old"));
+  EXPECT_THAT(hosts_["a"].shown,
+              AllOf(HasSubstr("stop your application"), HasSubstr("B has no former store")));
+  hosts_["b"].state.has_former_store = true;
+  ASSERT_TRUE(PlanRestore(undo, &hosts_["a"]).ok());
+  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("unavailable until both"), Not(HasSubstr("force"))));
+  hosts_.erase("b");
+  ASSERT_TRUE(PlanRestore(undo, &hosts_["a"]).ok());
+  EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("B does not respond"), HasSubstr("force a failover to A")));
 }
 
 TEST_F(RestorePlanTest, UndoTakesOnlyAFormerStore) {

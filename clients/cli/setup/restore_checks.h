@@ -17,8 +17,8 @@ namespace lamppost::cli {
 // Returns a Refusal unless the file is a complete backup with the shape of the layout.
 absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::string& path, SetupHost* host);
 
-// Collects the volumes that have no space for a further store. Each volume must also keep the space that its
-// node needs: for the old store while that node is still running, and for the new store afterwards.
+// Collects the volumes that have no space or no inodes for a further store. Each volume must also keep what
+// its node needs: for the old store while that node is still running, and for the new store afterwards.
 class SpaceCheck {
  public:
   // store_bytes: the size of the new store.
@@ -31,22 +31,23 @@ class SpaceCheck {
   // Checks the volume of a node that stops before it copies the new store.
   void AddPeer(const std::string& id, const DiskFacts& disk);
 
-  // Returns a Refusal that says how much space is missing where.
+  // Returns a Refusal that says what is missing where.
   absl::Status Result() const;
 
  private:
-  void Add(const std::string& volume, uint64_t free_bytes, uint64_t room_bytes);
+  void Add(const std::string& volume, const DiskFacts& disk, uint64_t room_bytes);
 
   const uint64_t store_bytes_;
   std::vector<std::string> problems_;
 };
 
-// Suppose that nobody has confirmed that the backup is from the pair that it is about to replace. It may then
-// be a drill with the backup of a pair that is still running, which the restore would stop through their
-// common witness. Returns a Refusal in that case, unless `is_forced`. Otherwise returns a line for the
-// confirmation, which may be empty.
-absl::StatusOr<std::string> CheckWitnessIsFree(const Server& witness, const BackupFacts& backup,
-                                               bool is_forced, SetupHost* host);
+// Makes the pair of the backup the predecessor of the restored store. Nobody has confirmed that this pair is
+// the one to replace. The restore may be a drill with the backup of a pair that is still running, and would
+// stop that pair through their common witness. Returns a Refusal in that case, unless `is_forced`. Otherwise
+// returns a line for the confirmation, which may be empty. Unless `is_forced`, the restored node repeats the
+// check.
+absl::StatusOr<std::string> ReplacePairOfBackup(const Server& witness, const BackupFacts& backup,
+                                                bool is_forced, SetupHost* host, DataExchange* data);
 
 }  // namespace lamppost::cli
 

@@ -109,14 +109,18 @@ class RestorePlanner {
     const uint64_t running_needed_bytes = own_.ok() && own_->disk ? own_->disk->needed_bytes : 0;
     data.free_bytes_min = space.AddOwn(node_.id, node_.settings, running_needed_bytes, host_);
     if (peer_.ok() && peer_->disk) space.AddPeer(plan_.peer->id, *peer_->disk);
-    if (absl::Status status = space.Result(); !status.ok()) return status;
+    if (absl::Status status = space.Result(); !status.ok()) {
+      if (own_.ok()) return status;
+      return Refusal(status.message(), ". ", node_.id,
+                     " is not running. If an interrupted restore has already installed the backup, 'lamppost "
+                     "setup' starts ",
+                     node_.id, " with it");
+    }
 
     absl::StatusOr<std::string> about_witness = "";
     if (layout_.witness) data.predecessors = KnownPredecessors();
-    if (layout_.witness && data.predecessors.empty()) {
-      data.predecessors = {backup->cluster_id};
-      about_witness = CheckWitnessIsFree(*layout_.witness, *backup, request_.is_forced, host_);
-    }
+    if (layout_.witness && data.predecessors.empty())
+      about_witness = ReplacePairOfBackup(*layout_.witness, *backup, request_.is_forced, host_, &data);
     if (!about_witness.ok()) return about_witness.status();
     return Confirm(absl::StrCat(DescribeRestore(path, *backup), DescribePeer(*backup), *about_witness));
   }
@@ -128,10 +132,12 @@ class RestorePlanner {
       return Refusal(peer, " does not respond (", peer_.status().message(), "); start it first");
     if (SharesClusterWithPeer()) return absl::OkStatus();
     if (!peer_->WaitsWithBackup()) {
-      return Refusal(peer, " is not waiting with a restored backup; ",
-                     own_.ok() && own_->WaitsWithBackup()
-                         ? "this node has restored the backup, so run this command on " + peer
-                         : "to begin a restore, leave out --join. To start this node, run 'lamppost setup'");
+      return Refusal(
+          peer, " is not waiting with a restored backup; ",
+          own_.ok() && own_->WaitsWithBackup()
+              ? "this node has restored the backup, so run this command on " + peer
+              : "to begin a restore, leave out --join. To finish an undo, run 'lamppost restore --undo DIR' "
+                "on the node that still has the restored data. To start this node, run 'lamppost setup'");
     }
     SpaceCheck space(peer_->store_bytes);
     space.AddOwn(node_.id, node_.settings, /*running_needed_bytes=*/0, host_);
@@ -152,8 +158,29 @@ class RestorePlanner {
           stores.empty() ? "none" : absl::StrJoin(stores, " and "),
           ". If an interrupted command has already put it back, start the node with 'lamppost setup'");
     }
-    return Confirm(absl::StrCat(node_.id, " will return to the data in ", data.former_store,
-                                ".\nAll writes since the restore are discarded.\n"));
+    if (layout_.witness) data.predecessors = KnownPredecessors();
+    return Confirm(
+        absl::StrCat(node_.id, " will return to the data in ", data.former_store,
+                     ".\nAll writes since the restore are discarded, so stop your application first.\n",
+                     DescribePeerForUndo()));
+  }
+
+  std::string DescribePeerForUndo() const {
+    if (!plan_.peer) return "";
+    const std::string& peer = plan_.peer->id;
+    const std::string way_out = absl::StrCat(
+        "force a failover to ", node_.id, ", and start ", peer,
+        " only with an empty data directory.\nSee docs/pair/troubleshooting.md#undo-a-restore.\n");
+    if (!peer_.ok()) {
+      return absl::StrCat(peer, " does not respond, and ", node_.id, " may not serve until ", peer,
+                          " is back with its data from before the restore.\nIf ", peer,
+                          " is lost, you will have to ", way_out);
+    }
+    if (SharesClusterWithPeer() && !peer_->has_former_store)
+      return absl::StrCat(peer, " has no former store, so you will have to ", way_out);
+    return layout_.witness
+               ? "The pair is unavailable until both nodes have their data from before the same restore.\n"
+               : "The nodes serve different data until both have their data from before the same restore.\n";
   }
 
   absl::Status Confirm(const std::string& description) {

@@ -5,7 +5,8 @@
 // The second node sets its data aside, and copies from the first one. Only then the pair serves the backup.
 //
 // Both nodes keep their old stores. An undo puts such a store back, at one node at a time. Together, the two
-// old stores have all acknowledged writes, so they serve again without the witness's old record.
+// old stores have all acknowledged writes, so they serve again without the witness's old record. At the
+// witness, the first undo ends the rights of the restored data.
 #ifndef LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
 #define LAMPPOST_CLIENTS_CLI_SETUP_RESTORE_PLAN_H_
 

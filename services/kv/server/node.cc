@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
@@ -117,7 +118,14 @@ void FillPeer(const ReplicatorView& replicator, const Peer& peer, uint64_t now_m
   status->set_address(peer.address());
   status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
   status->set_detail(peer.link().detail().empty() ? peer.memory_problem() : peer.link().detail());
-  if (peer.incompatibility() && peer.link().detail() == peer.incompatibility()->why) {
+  // The peer has shown a certificate, so it is running. The words are those of OpenSSL and of tls.cc.
+  if (peer.link().state() == LinkState::kDown &&
+      absl::StrContains(status->detail(), "certificate verify failed")) {
+    status->set_state(v1::PEER_STATE_REFUSED);
+    status->set_detail(
+        "the peer is running, but the TLS handshake failed, because the nodes have different secrets, or the "
+        "peer's certificate is invalid");
+  } else if (peer.incompatibility() && peer.link().detail() == peer.incompatibility()->why) {
     status->set_refusal(v1::SYNC_REFUSAL_INCOMPATIBLE);
   } else if (peer.link().state() == LinkState::kRefused &&
              peer.link().detail() == ToString(peer.last_refusal())) {
@@ -622,7 +630,8 @@ void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentia
   predecessors_ = std::make_unique<Predecessors>(settings_.data_directory, options,
                                                  WitnessCaller{settings_.cluster, settings_.node_id, {}});
   options.on_status = [this](const v1::StatusResponse& status) {
-    if (tls_ != nullptr) witness_secrets_.Observe(tls_->secrets(), status);
+    witness_secrets_.Observe(status);
+    predecessors_->Observe(status);
     absl::MutexLock lock(&witness_mutex_);
     witness_file_error_ = status.file_error();
   };
@@ -793,7 +802,7 @@ void Node::Poll(uint64_t now_ms) {
   traces_->Poll(now_ms);
   links_->Poll(replicator_->peers(), now_ms);
   ShareSettings(now_ms);
-  if (predecessors_ != nullptr) predecessors_->Poll(now_ms);
+  if (predecessors_ != nullptr) predecessors_->Poll(replicator_->cluster_id().value, now_ms);
 }
 
 // A peer that accepts this node's Syncs knows it as a member, and so keeps its settings.

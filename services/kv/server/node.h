@@ -180,8 +180,9 @@ class Node : private Outbox {
   std::unique_ptr<RescueServiceImpl> rescue_service_;
   std::unique_ptr<PeerLinks> links_;
   WitnessSecrets witness_secrets_;
-  std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness, like the next member.
-  std::unique_ptr<Predecessors> predecessors_;
+  std::unique_ptr<Predecessors>
+      predecessors_;  // Null without a witness, like the next member, which calls it.
+  std::unique_ptr<WitnessLink> witness_link_;
   // Null unless metrics are served.
   std::shared_ptr<RequestMetrics> request_metrics_;
   std::shared_ptr<NodeMetrics> node_metrics_;

@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "services/kv/snapshot/restore.h"
 #include "services/kv/snapshot/snapshot_file.h"
 
 namespace lamppost::kv {
@@ -145,12 +146,14 @@ std::vector<BackupHistory> ReadBackupHistories(const std::string& folder, const 
   return backups;
 }
 
-// An empty start and a restore both choose a new cluster id. But a restore keeps the version vector, and a
-// version vector never loses an origin. So the store comes from a restore if one of its origins
+// An empty start and a restore both choose a new cluster id, and release 1.0.0 did not mark the id of a
+// restore. But a restore keeps the version vector, and a version vector never loses an origin. So the store
+// also comes from a restore if one of its origins
 //   1. also occurs in a backup of another cluster id, because origins are random; or
 //   2. has ended before such a backup was saved. Suppose that a pair starts empty and takes a backup, and
 //      that the operator then restores an earlier backup. Rotation deletes the restored backup first.
 std::string UnrestoredBackup(const std::vector<BackupHistory>& backups, const StoreHistory& store) {
+  if (IsRestoredClusterId(store.cluster_id)) return "";
   std::string newest;
   for (const BackupHistory& backup : backups) {
     if (backup.cluster_id == store.cluster_id) continue;

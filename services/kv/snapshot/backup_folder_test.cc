@@ -1,6 +1,7 @@
 #include "services/kv/snapshot/backup_folder.h"
 
 #include "gtest/gtest.h"
+#include "services/kv/snapshot/restore.h"
 
 namespace lamppost::kv {
 namespace {
@@ -18,6 +19,13 @@ TEST(BackupFolderTest, TellsAnEmptyStartFromARestore) {
   EXPECT_EQ(UnrestoredBackup({of_second}, {3, {{first, 900}, {third, 2500}}, true}), "");
   EXPECT_EQ(UnrestoredBackup({of_second}, {3, {{third, 5}}, false}), "second")
       << "a logical counter is no time";
+}
+
+TEST(BackupFolderTest, RestoreOfAnotherPairsBackupIsNoEmptyStart) {
+  const BackupHistory local = {"local", 1, 1, {{{"A", 11}, 900}}};
+  const VersionVector foreign = {{{"A", 22}, 2500}};
+  EXPECT_EQ(UnrestoredBackup({local}, {2, foreign, true}), "local");
+  EXPECT_EQ(UnrestoredBackup({local}, {RestoredClusterId(2), foreign, true}), "");
 }
 
 }  // namespace

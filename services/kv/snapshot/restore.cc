@@ -42,9 +42,10 @@ absl::Status Unreadable(absl::StatusCode code, const std::string& file, absl::st
 // A file, a pipe or standard input, which is read once.
 class InputFile {
  public:
-  static absl::StatusOr<std::unique_ptr<InputFile>> Open(const std::string& path) {
+  static absl::StatusOr<std::unique_ptr<InputFile>> Open(const std::string& path, int descriptor = -1) {
+    if (descriptor < 0 && path == "-") descriptor = STDIN_FILENO;
     const int fd =
-        path == "-" ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0) : open(path.c_str(), O_RDONLY | O_CLOEXEC);
+        descriptor >= 0 ? fcntl(descriptor, F_DUPFD_CLOEXEC, 0) : open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (fd < 0) return Unreadable(absl::StatusCode::kInvalidArgument, path, std::strerror(errno));
     std::unique_ptr<InputFile> file(new InputFile(path, fd));
     struct stat info {};
@@ -272,7 +273,7 @@ absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan) {
   if (!plan.cluster.empty()) {
     if (absl::Status status = CheckCluster(plan.cluster); !status.ok()) return status;
   }
-  absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(plan.file);
+  absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(plan.file, plan.descriptor);
   if (!input.ok()) return input.status();
   return BuildDirectory(plan, input->get());
 }

@@ -20,7 +20,18 @@
 namespace lamppost::kv {
 
 // In a restored data directory: the ids of the pairs that it replaces, one hexadecimal number in each line.
+// A last line kUnlessActive exempts the pairs that are still using the witness.
 inline constexpr char kPredecessorsFile[] = "PREDECESSORS";
+inline constexpr char kUnlessActive[] = "unless-active";
+
+// The cluster id of a restored store ends in the hexadecimal digits bac0. Every member adopts that id, and so
+// knows that its data comes from a backup. One in 65,536 other ids looks the same.
+constexpr uint64_t RestoredClusterId(uint64_t random_number) {
+  return (random_number & ~uint64_t{0xffff}) | 0xbac0;
+}
+constexpr bool IsRestoredClusterId(uint64_t id) {
+  return id == RestoredClusterId(id);
+}
 
 // The arguments of RestoreDirectory.
 struct RestorePlan {
@@ -34,6 +45,8 @@ struct RestorePlan {
   std::function<void(uint64_t done, uint64_t total)> on_progress = {};
   // The restore fails with RESOURCE_EXHAUSTED (DISK_FULL) before it leaves less than this free on its disk.
   uint64_t free_bytes_min = 0;
+  // If not negative, the restore reads this descriptor instead of opening `file`, and leaves it open.
+  int descriptor = -1;
 };
 
 struct SnapshotFacts {

@@ -166,8 +166,9 @@ std::string FailoverReport::WhyRefuses(const Situation& situation) const {
   if (replicator_.data().IsUndoing())
     return "this node cannot serve clients until it has rolled back its unacknowledged writes";
   if (situation.witness != nullptr && situation.witness->IsPairReplaced()) {
-    return "this node cannot serve clients: it has the data from before a restore; run 'lamppost restore "
-           "--join' on its host";
+    return "this node cannot serve clients: it has the data from before a restore or an undo; finish the "
+           "restore with 'lamppost restore --join' on this host, or the undo with 'lamppost restore --undo' "
+           "on each host";
   }
   if (status_.loss) {
     const char* const remedy = situation.loss == Loss::kUnknown      ? "bring the witness back with its disk"

@@ -1,7 +1,6 @@
 #include "services/kv/server/links/witness_secrets.h"
 
 #include <algorithm>
-#include <set>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
@@ -23,15 +22,13 @@ std::vector<std::string> WitnessedClusterIds(const StoreReader& store) {
   return ids;
 }
 
-void WitnessSecrets::Observe(const security::Secrets& own, const v1::StatusResponse& of_witness) {
+void WitnessSecrets::Observe(const v1::StatusResponse& of_witness) {
   absl::MutexLock lock(&mutex_);
-  for (const security::Secret& secret : own) {
-    if (!absl::c_linear_search(ever_own_, secret)) ever_own_.push_back(secret);
-  }
   tags_.assign(of_witness.secret_tags().begin(), of_witness.secret_tags().end());
   tags_.resize(std::min(tags_.size(), security::kWitnessSecretsMax));
   cluster_ids_.assign(of_witness.witnessed_cluster_ids().begin(), of_witness.witnessed_cluster_ids().end());
-  active_cluster_ids_.assign(of_witness.active_cluster_ids().begin(), of_witness.active_cluster_ids().end());
+  cluster_ids_.insert(cluster_ids_.end(), of_witness.active_cluster_ids().begin(),
+                      of_witness.active_cluster_ids().end());
 }
 
 void WitnessSecrets::Fill(const security::Secrets& own, const std::string& cluster_id,
@@ -40,16 +37,10 @@ void WitnessSecrets::Fill(const security::Secrets& own, const std::string& clust
   // If each has one secret, the handshake has proved that they match. That saves the driver the derivations.
   if (!status->answers() || own.empty() || tags_.empty() || own.size() + tags_.size() == 2) return;
   const std::string new_tag = own.front().ForWitness().Tag();
-  std::set<std::string> own_tags;
-  for (const security::Secret& secret : ever_own_) own_tags.insert(secret.ForWitness().Tag());
-  const auto is_other_pair = [&](const std::string& id) { return id != cluster_id; };
-  const auto is_foreign = [&](const std::string& tag) { return !own_tags.contains(tag); };
-  const auto other_active_pairs = absl::c_count_if(active_cluster_ids_, is_other_pair);
-  const bool is_foreign_needed = other_active_pairs > 0 || absl::c_any_of(cluster_ids_, is_other_pair);
-  const bool is_own_needed = other_active_pairs > absl::c_count_if(tags_, is_foreign);
+  const bool is_shared =
+      absl::c_any_of(cluster_ids_, [&](const std::string& id) { return id != cluster_id; });
   for (const std::string& tag : tags_) {
-    const bool is_needed = tag == new_tag || (is_foreign(tag) ? is_foreign_needed : is_own_needed);
-    if (!is_needed) status->add_old_secret_tags(tag);
+    if (tag != new_tag && !is_shared) status->add_old_secret_tags(tag);
   }
   status->set_lacks_new_secret(!absl::c_linear_search(tags_, new_tag));
 }

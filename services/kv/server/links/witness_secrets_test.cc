@@ -15,7 +15,7 @@ class WitnessSecretsTest : public ::testing::Test {
     for (const security::Secret& secret : at_witness) of_witness.add_secret_tags(TagAtWitness(secret));
     for (const std::string& id : cluster_ids) of_witness.add_witnessed_cluster_ids(id);
     for (const std::string& id : active_ids) of_witness.add_active_cluster_ids(id);
-    secrets_.Observe(at_node, of_witness);
+    secrets_.Observe(of_witness);
     v1::WitnessStatus status;
     status.set_answers(true);
     secrets_.Fill(at_node, "ours", &status);
@@ -38,24 +38,16 @@ TEST_F(WitnessSecretsTest, WitnessOfOnePairNeedsOneSecret) {
   EXPECT_FALSE(Judge({new_, old_}, {old_, new_}, {"ours"}).lacks_new_secret());
 }
 
-TEST_F(WitnessSecretsTest, SharedWitnessKeepsTheSecretsOfOtherPairs) {
-  EXPECT_THAT(Judge({new_}, {foreign_, new_}, {"ours", "theirs"}).old_secret_tags(), ::testing::IsEmpty());
+TEST_F(WitnessSecretsTest, SharedWitnessKeepsEverySecretThatAnotherPairMayUse) {
+  const std::vector<std::string> ours = {"ours"}, both = {"ours", "theirs"};
+  // The other pair may have shared old_ with this pair, while foreign_ belongs to no pair.
   for (const security::Secrets& at_node : {security::Secrets{new_, old_}, security::Secrets{new_}}) {
-    EXPECT_THAT(Judge(at_node, {new_, foreign_, old_}, {"ours", "theirs"}).old_secret_tags(),
-                ::testing::ElementsAre(TagAtWitness(old_)));
+    const security::Secrets at_witness = {new_, foreign_, old_};
+    EXPECT_THAT(Judge(at_node, at_witness, both, both).old_secret_tags(), ::testing::IsEmpty());
+    EXPECT_THAT(Judge(at_node, at_witness, both, ours).old_secret_tags(), ::testing::IsEmpty()) << "is down";
+    EXPECT_THAT(Judge(at_node, at_witness, ours, both).old_secret_tags(), ::testing::IsEmpty())
+        << "is replaced";
   }
-}
-
-TEST_F(WitnessSecretsTest, RunningPairKeepsItsSecretEvenIfARestoreHasReplacedIt) {
-  const std::vector<std::string> both = {"ours", "theirs"};
-  EXPECT_THAT(Judge({new_}, {foreign_, new_}, {"ours"}, both).old_secret_tags(), ::testing::IsEmpty());
-}
-
-TEST_F(WitnessSecretsTest, RunningPairKeepsASecretThatItHasSharedWithThisPair) {
-  const std::vector<std::string> both = {"ours", "theirs"};
-  EXPECT_THAT(Judge({new_, old_}, {old_, new_}, both, both).old_secret_tags(), ::testing::IsEmpty());
-  EXPECT_THAT(Judge({new_, old_}, {old_, new_, foreign_}, both, both).old_secret_tags(),
-              ::testing::ElementsAre(TagAtWitness(old_)));
 }
 
 }  // namespace

@@ -63,7 +63,7 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
            "Corrupt stores in the data directory, open or quarantined.",
            status.set_aside_size() + (status.damage().empty() ? 0 : 1));
   AddGauge(families, "lamppost_kv_file_unusable",
-           "1 while the node could not start again, because it cannot load its secret, TLS files or users.",
+           "1 while the node would not start again, because it cannot load its secret, TLS files or users.",
            status.file_error().empty() ? 0 : 1);
   AddGauge(families, "lamppost_kv_backup_unrestored",
            "1 if the nodes have started empty, although this host has a backup with keys.",
