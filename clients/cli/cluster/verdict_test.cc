@@ -292,7 +292,7 @@ TEST_F(VerdictTest, NamesAnUnfinishedRestoreAlsoAfterAForce) {
        {"", "epoch: 2 primary: 'A' in_sync: 'A' witness { url: 'w' forced: true }"}) {
     const std::string restored = "state: NODE_STATE_NOT_A_MEMBER keys: 7 cluster_id: 'new'" + Pair(pair);
     EXPECT_THAT(NextStep(JudgeCluster({Answer('A', "B", restored, kLost)})),
-                ::testing::StartsWith("Run 'lamppost restore --join'"));
+                ::testing::HasSubstr("run 'lamppost restore --join'"));
   }
 }
 

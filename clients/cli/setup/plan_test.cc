@@ -77,7 +77,7 @@ struct FakeHost : SetupHost {
   std::vector<std::string> FormerStores(const std::string&) override { return former_stores; }
   absl::StatusOr<bool> IsUsingWitness(const std::string& cluster_id, const Address& witness) override {
     if (!network->contains(witness.host)) return absl::UnavailableError("no route");
-    if (!network->at(witness.host).running) return absl::UnavailableError("refused");
+    if (!*IsListening(witness)) return absl::UnavailableError("refused");
     return network->at(witness.host).active_pairs.contains(cluster_id);
   }
   absl::Status Confirm(const std::string& lines) override {

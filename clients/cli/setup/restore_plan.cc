@@ -168,16 +168,15 @@ class RestorePlanner {
   std::string DescribePeerForUndo() const {
     if (!plan_.peer) return "";
     const std::string& peer = plan_.peer->id;
-    const std::string way_out = absl::StrCat(
-        "force a failover to ", node_.id, ", and start ", peer,
-        " only with an empty data directory.\nSee docs/pair/troubleshooting.md#undo-a-restore.\n");
+    const std::string force = absl::StrCat("force a failover to ", node_.id,
+                                           ".\nSee docs/pair/troubleshooting.md#undo-a-restore.\n");
     if (!peer_.ok()) {
       return absl::StrCat(peer, " does not respond, and ", node_.id, " may not serve until ", peer,
                           " is back with its data from before the restore.\nIf ", peer,
-                          " is lost, you will have to ", way_out);
+                          " is lost, you will have to ", force);
     }
     if (SharesClusterWithPeer() && !peer_->has_former_store)
-      return absl::StrCat(peer, " has no former store, so you will have to ", way_out);
+      return absl::StrCat(peer, " has no former store, so you will have to start it empty, and then ", force);
     return layout_.witness
                ? "The pair is unavailable until both nodes have their data from before the same restore.\n"
                : "The nodes serve different data until both have their data from before the same restore.\n";
