@@ -91,7 +91,8 @@ def story_of(trace):
     """Returns the lines of the events that are the same in every run.
 
     That leaves out bookkeeping, the messages of a catch-up, and the PAIR notes without a new primary. A lost call ends
-    on another thread than the claim. So its error moves behind the notes next to it, and has "?" as its primary.
+    on another thread than the claim. So its error moves behind the notes next to it, and has "?" as its primary. So
+    does an unanswered claim, which times out at about the moment at which the node begins to refuse its clients.
     """
     def is_fixed(event):
         if event["kind"] in ("SEND", "RECEIVE", "DROP"):
@@ -100,6 +101,9 @@ def story_of(trace):
 
     def is_of_failover(event):
         return event["kind"].startswith(("CLAIM", "PAIR")) or event.get("error") == "PRIMARY_LOST"
+
+    def is_racing(event):
+        return event["kind"] == "CLAIM_UNANSWERED" or event.get("error") == "PRIMARY_LOST"
 
     events, primary = [], None
     for event in trace.events():
@@ -110,8 +114,8 @@ def story_of(trace):
             events.append(event)
     lines = []
     for _, run in itertools.groupby(events, is_of_failover):
-        for event in sorted(run, key=lambda event: event["keys"] if event.get("error") == "PRIMARY_LOST" else []):
-            lines.append(line_of({**event, "primary": "?"} if event.get("error") == "PRIMARY_LOST" else event))
+        for event in sorted(run, key=lambda event: (is_racing(event), event.get("keys", []))):
+            lines.append(line_of({**event, "primary": "?"} if is_racing(event) else event))
     return lines
 
 
