@@ -86,10 +86,13 @@ kv::v1::WatchRequest Watcher::MakeRequest() {
   return request;
 }
 
+// A stream that works stays at the replica. Resuming it elsewhere would fail with WATCH_TOO_OLD if the nodes
+// have already collected a tombstone that the stream is about to deliver.
 bool Watcher::ShouldFollowPrimary() {
   PrimaryTracker& tracker = client_->tracker();
   if (!call_->answered) return tracker.IsReplaced(retry_.node(), opened_us_ / 1000);
-  return tracker.Choose(retry_.node()) != retry_.node();
+  return tracker.Choose(retry_.node()) != retry_.node() &&
+         tracker.IsReplaced(retry_.node(), client_->time().NowMs());
 }
 
 AttemptEnd Watcher::Open() {

@@ -63,7 +63,7 @@ class FollowTest(ServerTest):
         self.assertEqual(replica.cli("get", "visits").strip(), "1")
         wait_for("the watch to move", lambda: "after" in watch.output())
 
-    def test_streams_leave_the_replica(self):
+    def test_a_load_leaves_the_replica_but_a_running_watch_stays(self):
         primary, replica = self.start_nodes("--failover-timeout", "30s")
         watch = self.start_command([replica, primary], "watch", "--keys-only", "--from-beginning")
         load = self.start_command([replica, primary], "load", "-")
@@ -74,8 +74,7 @@ class FollowTest(ServerTest):
             return streams_at(replica, "BulkWrite")
 
         wait_for("the load to move", has_load_moved)
-        wait_for("the watch to move", lambda: streams_at(replica, "Watch"))
         self.load_until_stored(load, "last", primary)
         self.assert_succeeds(load)
         wait_for("the watch", lambda: "last" in watch.output())
-        self.assertEqual([streams_at(replica, "BulkWrite"), streams_at(replica, "Watch")], [1, 1])
+        self.assertEqual([streams_at(replica, "BulkWrite"), streams_at(replica, "Watch")], [1, 0])

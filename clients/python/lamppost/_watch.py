@@ -99,7 +99,7 @@ class Watch:
             self._request.session.CopyFrom(message.session)
             self._request.resume_token = message.resume_token
             yield message
-            if stream.link.has_moved() or tracker.choose(stream.server) is not stream.server:
+            if stream.link.has_moved():
                 return
             try:
                 with tracker.waiting(stream.server, since=time.monotonic() + _PROGRESS_INTERVAL_S):
