@@ -110,7 +110,7 @@ inline Outcome ServerCrashed() {
 }
 
 // The outcome for a stray record: a record whose owner is alive, but is not running the call (see
-// Engine::EndIfStray).
+// Expirer::EndIfStray).
 inline Outcome StrayRecordOutcome() {
   return UnknownOutcome(
       kServerCrashed,

@@ -26,8 +26,16 @@
 // at most once. The records follow RIFL (C. Lee et al., "Implementing Linearizability at Large Scale and Low
 // Latency", SOSP 2015).
 //
-// Calls get their slots in the order of their first arrival (engine_queue.cc). EndUnstartedRun decides
-// whether the id of a run that did not start is returned.
+// The engine decides the next step of each request. Its parts own the rest of the state:
+//
+// | part      | owns                                                                  |
+// | Requests  | the requests in progress, their callers, and the call log             |
+// | CallQueue | the slots of each function, and the order of the calls that wait      |
+// | Runs      | the runs, with their time limits, progress and reports                |
+// | Records   | the operation on each request's record, with its retries              |
+// | StoreLink | all pending store operations, the store's health, the clock's counters |
+// | Lookups   | the GetCall requests in progress                                      |
+// | Expirer   | the scan for old records                                              |
 //
 // Not thread-safe. Every input may add to the output, which the driver may take after one input or several.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_ENGINE_H_
@@ -35,53 +43,38 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <utility>
 
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/rpc/core/call_log.h"
-#include "services/rpc/core/concurrency_limiter.h"
+#include "services/rpc/core/call_queue.h"
 #include "services/rpc/core/engine_counts.h"
+#include "services/rpc/core/engine_options.h"
+#include "services/rpc/core/expirer.h"
 #include "services/rpc/core/function.h"
+#include "services/rpc/core/lookups.h"
 #include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
+#include "services/rpc/core/records.h"
 #include "services/rpc/core/registry.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
-#include "services/rpc/core/sweeper.h"
+#include "services/rpc/core/requests.h"
+#include "services/rpc/core/runs.h"
+#include "services/rpc/core/store_link.h"
 
 namespace lamppost::rpc {
 
-struct EngineOptions {
-  Origin origin;                        // This server's identity in the timestamps of a run's start and end.
-  std::string request_store_id;         // RequestStore::id.
-  size_t requests_max = 10'000;         // Concurrent requests.
-  size_t callers_per_request_max = 64;  // Callers of one request.
-  uint64_t params_bytes_max = uint64_t{64} << 20;  // Total size of the params of all requests in progress.
-  size_t result_bytes_max = size_t{4} << 20;       // The store's limit, which caps that of each function.
-  uint64_t owner_poll_ms = 50;                     // First interval for polling a run on another server.
-  uint64_t owner_poll_max_ms = 500;                // The interval doubles up to this limit.
-  uint64_t store_retry_ms = 100;                   // Delay after an error of the store.
-  uint64_t store_retry_max_ms = 2000;
-  uint64_t store_wait_ms = 5000;  // If the store fails for this long, callers get an error.
-  // How long a queued call without callers keeps its place. Our clients retry within 2.5 s.
-  uint64_t place_kept_ms = 3000;
-  SweeperOptions sweeper;
-};
-
-class Engine {
+class Engine : private Records::Listener {
  public:
   // `clock` must outlive the engine, which makes the clock's reservations through the store. `owner` is
   // RequestStore::owner(). The registry, like any later one, must contain only valid functions.
   Engine(EngineOptions options, LamportClock* clock, std::string owner,
          std::shared_ptr<const Registry> registry);
-  ~Engine();
   Engine(const Engine&) = delete;
   Engine& operator=(const Engine&) = delete;
 
@@ -110,8 +103,8 @@ class Engine {
   void LogHeld(CallerId caller, const CallInput& input, uint64_t wall_ms);
   void LogTurnedAway(CallerId caller, const absl::Status& reason, uint64_t wall_ms);
 
-  void StoreAnswered(StoreAnswer answer, const Times& now);
-  void Progressed(RunId run, Progress progress, const Times& now);
+  void StoreAnswered(const StoreAnswer& answer, const Times& now);
+  void Progressed(RunId run, const Progress& progress, const Times& now);
   void Finished(RunId run, RunResult result, ProgramReport program, const Times& now);
   // Processes timers. Call it at NextTickMs or shortly after.
   void Tick(const Times& now);
@@ -123,7 +116,7 @@ class Engine {
   const std::shared_ptr<const Registry>& registry() const { return registry_; }
   // Asks the store to reserve clock counters beyond `counter`, so that LamportClock::Observe(counter)
   // succeeds once the store has responded.
-  void Reserve(uint64_t counter);
+  void Reserve(uint64_t counter) { store_.Reserve(counter); }
 
   // Begins a shutdown: rejects new calls, retries and queued calls, and drops the places kept for retries.
   // Calls that already have a slot continue.
@@ -134,144 +127,81 @@ class Engine {
   void KillAll(const Times& now);
   // Adds a RunReport to the output for each run that has not been reported yet. Call it before destroying the
   // engine.
-  void ReportRemainingRuns();
+  void ReportRemainingRuns() { runs_.ReportAll(); }
   // True if there are no callers, no kept places, no runs and no pending store operations.
   bool IsIdle() const;
 
   // Running returns the number of the function's occupied slots. Waiting returns the number of its calls that
   // wait for a slot or keep a place for a retry.
-  size_t Running(absl::string_view function) const;
-  size_t Waiting(absl::string_view function) const;
+  size_t Running(absl::string_view function) const { return queue_.taken(function); }
+  size_t Waiting(absl::string_view function) const { return queue_.waiting(function); }
 
   const std::string& request_store_id() const { return options_.request_store_id; }
   // The store's error while it is full, and otherwise OK.
-  const absl::Status& store_room() const { return store_room_; }
+  const absl::Status& store_room() const { return store_.room(); }
   const EngineCounts& counts() const { return counts_; }
-  const CallLog& call_log() const { return call_log_; }
+  const CallLog& call_log() const { return requests_.log(); }
   EngineLoad load() const;
 
   EngineOutput TakeOutput();
 
  private:
-  struct Request;
-  // The purpose of a store operation in progress.
-  struct Pending {
-    enum class Purpose { kRequest, kLook, kSweep, kUnfinished, kReserve, kCheckRoom, kUntracked };
+  using Phase = Request::Phase;
 
-    Purpose purpose = Purpose::kRequest;
-    RequestId id;              // For kRequest, kLook and kUnfinished.
-    CallerId caller = 0;       // For kLook; 0 once the caller has left.
-    Record record;             // For kLook and kUnfinished: the record that was found.
-    uint64_t revision = 0;     // The revision of `record`.
-    uint64_t clock_limit = 0;  // For kReserve.
-    StoreOperation operation;  // For kRequest: repeated if the store fails.
-  };
-
-  // Calls (engine.cc).
-  absl::Status CheckAge(const CallInput& input, const Times& now) const;
+  // Admission and replies.
+  void Admit(CallerId caller, Request arrived, const Times& now);
+  absl::Status CheckAge(const RequestId& id, const Times& now) const;
   absl::Status CheckCapacity(size_t params_bytes) const;
-  absl::Status CheckNewCall(const CallInput& input, const Function* function) const;
+  absl::Status CheckNewCall(const Request& request) const;
   void Join(Request* request, CallerId caller);
-  void ReplyWithOutcome(Request* request);
+  void Refuse(CallerId caller, const Request& arrived, const absl::Status& status);
   void Reject(Request* request, const absl::Status& status);
-  void RejectCallers(Request* request, const absl::Status& status);
   void Erase(Request* request);
-  void ReplyTo(CallerId caller, absl::StatusOr<CallReply> reply);
 
-  // Queues (engine_queue.cc).
-  void Admit(Request* request, const Times& now);
+  // The queue.
   void AwaitSlot(Request* request, const Times& now);
   void RejectAndKeepPlace(Request* request, const absl::Status& status, const Times& now);
   void Drop(Request* request, const absl::Status& cause);
   void CountAsWaiting(Request* request);
-  void Enqueue(Request* request);
-  void Dequeue(Request* request);
-  void ReleaseSlot(Request* request);
   void GrantSlots(const Times& now);
 
-  // Records (engine_store.cc).
-  uint64_t Submit(StoreOperation operation, Pending pending);
-  void SubmitUntracked(StoreOperation operation);
-  void SubmitFor(Request* request, StoreOperation operation);
-  void DropOperation(Request* request);
+  // The store's answers about the record of a request.
+  void RecordAnswered(const RequestId& id, const StoreOperation& operation, const StoreAnswer& answer,
+                      const Times& now) override;
+  void RecordIsCorrupt(const RequestId& id, const absl::Status& status) override;
+  void RecordIsOverdue(const RequestId& id, const Times& now) override;
   void AdmitUnrecorded(Request* request, const Times& now);
-  void RetryLater(Request* request, StoreOperation operation, const Times& now);
-  void RequestAnswered(Request* request, const StoreAnswer& answer, const Times& now);
   void RecordFound(Request* request, const StoredRecord& stored, const Times& now);
   void OwnerChecked(Request* request, bool is_alive, const Times& now);
+
+  // From the slot to the run.
+  void BeginRecording(Request* request, const Times& now);
+  void WriteRecord(Request* request, Record record);
   void RecordingAnswered(Request* request, const StoreAnswer& answer, const Times& now);
-  void StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now);
+  void StartRun(Request* request, uint64_t revision, const Times& now);
+
+  // From the end of the run to the reply.
+  void EndRun(Request* request, RunEnd end);
+  void EndUnstartedRun(Request* request, Outcome outcome);
   void ReturnId(Request* request, absl::Status reply);
   void ReturningAnswered(Request* request, const StoreAnswer& answer, const Times& now);
-  void ReplyStored(Request* request);
-  void RejectDamaged(Request* request, const absl::Status& status, const Times& now);
-  bool ObserveRecord(const StoreAnswer& answer);
-  bool NeedsCounters() const;
-  void ReserveIfLow();
-
-  // A store that fails or is full (engine_outages.cc).
-  void NoteStoreHealth(const absl::Status& status, const Times& now);
-  absl::Status StoreRefusal() const;
-  bool NeedsProbe() const;
-  void ProbeStore(const Times& now);
-  void LimitWaitForStore(Request* request, const Times& now);
-  void RejectWaiting(std::string function, const absl::Status& status, const Times& now);
-
-  // Look, and expiry of old records (engine_lookups.cc).
-  void SubmitLook(StoreOperation operation, Pending pending);
-  void LookAnswered(Pending pending, const StoreAnswer& answer, const Times& now);
-  void LookAtRecord(Pending pending, const StoredRecord& stored);
-  void LookAtOwner(Pending pending, const StoreAnswer& answer);
-  void ReplyToLook(CallerId caller, absl::StatusOr<CallInfo> reply);
-  void Sweep(const Times& now);
-  void PageAnswered(const StoreAnswer& answer, const Times& now);
-  void EndIfStray(const StoredRecord& stored);
-  void ExpireIfOwnerIsDead(const Pending& pending, const StoreAnswer& answer);
-
-  // Runs (engine_runs.cc).
-  void BeginRecording(Request* request, const Times& now);
-  void StartRun(Request* request, uint64_t revision, const Times& now);
-  void EndUnstartedRun(Request* request, Outcome outcome);
-  void ReportRun(Request* request);
-  Outcome OutcomeOf(Request* request, RunResult result, const Times& now);
   void StoreOutcome(Request* request, Outcome outcome);
-  void SetOutcome(Record* record, Outcome outcome);
-  void Kill(Request* request, absl::string_view reason);
-  void HandleTimer(Request* request, const Times& now);
-  void SetTimer(Request* request, uint64_t steady_ms);
-  void SetRunTimer(Request* request);
-  void ClearTimer(Request* request);
-  Timestamp NextTimestamp();
+  void StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now);
 
   const EngineOptions options_;
-  LamportClock* const clock_;
   const std::string owner_;
   std::shared_ptr<const Registry> registry_;
-  ConcurrencyLimiter limiter_;
-  Sweeper sweeper_;
-
-  std::map<RequestId, std::unique_ptr<Request>> requests_;
-  std::map<CallerId, RequestId> callers_;  // The request that each caller waits for.
-  std::map<CallerId, uint64_t> lookups_;   // The operation that each Look waits for.
-  std::map<RunId, Request*> runs_;
-  std::map<uint64_t, Pending> pending_;  // Operations in progress, by number.
-  std::set<std::pair<uint64_t, RequestId>> timers_;
-  std::set<std::string> changed_queues_;  // The functions whose queues GrantSlots must examine.
-  EngineCounts counts_;
-  CallLog call_log_;
-  uint64_t params_bytes_ = 0;
-  uint64_t next_operation_number_ = 1;
-  RunId next_run_ = 1;
-  uint64_t wanted_clock_limit_ = 0;  // A limit requested while another reservation was pending, or 0.
-  bool reserving_ = false;
-  // The latest store operation failed, and not because the store is full or a record is corrupt.
-  bool store_fails_ = false;
-  absl::Status store_room_;
-  bool checking_room_ = false;
-  uint64_t store_probe_at_ms_ = 0;  // While the store fails or is full: when to probe it again.
-  bool draining_ = false;
-  bool killing_ = false;
   EngineOutput output_;
+  EngineCounts counts_;
+  bool is_draining_ = false;
+
+  StoreLink store_;
+  Requests requests_;
+  CallQueue queue_;
+  Records records_;
+  Runs runs_;
+  Expirer expirer_;
+  Lookups lookups_;
 };
 
 }  // namespace lamppost::rpc

@@ -16,6 +16,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
 #include "services/clock/clock.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
@@ -200,6 +201,14 @@ auto Members(const Outcome& o) {
 
 bool operator==(const Outcome& a, const Outcome& b) {
   return Members(a) == Members(b);
+}
+
+void SetOutcome(Outcome outcome, const Timestamp& finished, Record* record) {
+  LAMPPOST_CHECK(record->state == Record::State::kRunning, "an outcome is final");
+  outcome.started = record->started;
+  outcome.finished = finished;
+  record->state = Record::State::kDone;
+  record->outcome = std::move(outcome);
 }
 
 std::string Fingerprint(absl::string_view method, absl::string_view params) {

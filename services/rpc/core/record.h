@@ -47,6 +47,14 @@ struct Record {
   Outcome outcome;  // For kDone.
 };
 
+// Makes the outcome final, and sets its timestamps. REQUIRES: the record has no outcome.
+void SetOutcome(Outcome outcome, const Timestamp& finished, Record* record);
+
+// True if both are versions of the record of one run.
+inline bool IsSameRun(const Record& a, const Record& b) {
+  return a.owner == b.owner && a.run == b.run;
+}
+
 // Returns the SHA-256 of method and params in hexadecimal. `params` is a CanonicalText.
 std::string Fingerprint(absl::string_view method, absl::string_view params);
 

@@ -265,7 +265,7 @@ void Driver::RunRound(Inputs inputs) {
   const Times now = Now();
   if (options_.on_alive) options_.on_alive(store_state_, now.steady_ms);
   if (!failed_) {
-    for (auto& [run, progress] : inputs.progress) engine_->Progressed(run, std::move(progress), now);
+    for (const auto& [run, progress] : inputs.progress) engine_->Progressed(run, progress, now);
   }
   for (Input& input : inputs.queue) {
     if (failed_) {
@@ -318,7 +318,7 @@ void Driver::Apply(StoreAnswer answer, const Times& now) {
                          absl::IsDataLoss(answer.status);
   if (!is_usable) return Fail(answer.status);
   watch_->Answered(answer.number, unavailable ? AnswerKind::kUnavailable : AnswerKind::kGood, now.steady_ms);
-  engine_->StoreAnswered(std::move(answer), now);
+  engine_->StoreAnswered(answer, now);
 }
 
 void Driver::Apply(Reservation reservation, const Times&) {

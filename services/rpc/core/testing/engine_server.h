@@ -118,7 +118,7 @@ class EngineServer {
     if (answer_is == AnswerIs::kLost) answer.status = absl::UnavailableError("lost");
     if (answer_is == AnswerIs::kDamage) answer.status = absl::DataLossError("damaged");
     answer.number = operation.number;
-    engine_->StoreAnswered(std::move(answer), now_);
+    engine_->StoreAnswered(answer, now_);
     Collect();
   }
   // Removes the oldest operation, and reports a timeout. The test may still apply it to the table.
@@ -128,7 +128,7 @@ class EngineServer {
     StoreAnswer answer;
     answer.number = operation.number;
     answer.status = absl::UnavailableError("timed out");
-    engine_->StoreAnswered(std::move(answer), now_);
+    engine_->StoreAnswered(answer, now_);
     Collect();
     return operation;
   }

@@ -1,0 +1,33 @@
+// The settings of an engine. Plain values.
+#ifndef LAMPPOST_SERVICES_RPC_CORE_ENGINE_OPTIONS_H_
+#define LAMPPOST_SERVICES_RPC_CORE_ENGINE_OPTIONS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+
+#include "services/clock/clock.h"
+#include "services/rpc/core/sweeper.h"
+
+namespace lamppost::rpc {
+
+struct EngineOptions {
+  Origin origin;                        // This server's identity in the timestamps of a run's start and end.
+  std::string request_store_id;         // RequestStore::id.
+  size_t requests_max = 10'000;         // Concurrent requests.
+  size_t callers_per_request_max = 64;  // Callers of one request.
+  uint64_t params_bytes_max = uint64_t{64} << 20;  // Total size of the params of all requests in progress.
+  size_t result_bytes_max = size_t{4} << 20;       // The store's limit, which caps that of each function.
+  uint64_t owner_poll_ms = 50;                     // First interval for polling a run on another server.
+  uint64_t owner_poll_max_ms = 500;                // The interval doubles up to this limit.
+  uint64_t store_retry_ms = 100;                   // Delay after an error of the store.
+  uint64_t store_retry_max_ms = 2000;
+  uint64_t store_wait_ms = 5000;  // If the store fails for this long, callers get an error.
+  // How long a queued call without callers keeps its place. Our clients retry within 2.5 s.
+  uint64_t place_kept_ms = 3000;
+  SweeperOptions sweeper;
+};
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_CORE_ENGINE_OPTIONS_H_

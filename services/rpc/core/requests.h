@@ -1,0 +1,104 @@
+// The requests in progress on a server, and the callers that wait for them. Every reply to a call passes
+// through this table, which also keeps the call log.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_RPC_CORE_REQUESTS_H_
+#define LAMPPOST_SERVICES_RPC_CORE_REQUESTS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "services/rpc/core/call_log.h"
+#include "services/rpc/core/call_queue.h"
+#include "services/rpc/core/engine_counts.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record.h"
+#include "services/rpc/core/registry.h"
+#include "services/rpc/core/request_id.h"
+
+namespace lamppost::rpc {
+
+// The engine's state for one request id.
+struct Request {
+  enum class Phase {
+    kLooking,           // Reading the record, because the call has no slot yet or may not start a run.
+    kWaiting,           // Waiting for a concurrency slot.
+    kRecording,         // Has a slot. The record is being stored.
+    kRunning,           // Has a slot.
+    kStoring,           // The outcome is being stored.
+    kRunningElsewhere,  // Another server owns the run. The engine polls the record and its owner.
+    kReturning,         // The run has not started. The record is being deleted, and then read again.
+    kVacant,            // Has no callers. Only keeps its place in the queue for a retry.
+  };
+
+  CallInput input;
+  size_t params_bytes = 0;
+  std::string fingerprint;
+  CallLog::Number log_number = 0;
+  CallQueue::Ticket ticket;
+  Registry::FunctionPtr function;  // Null if there is no such function.
+  absl::Status rejection;          // If not OK, the call may not start a run, and gets this error instead.
+
+  Phase phase = Phase::kLooking;
+  std::vector<CallerId> callers;
+  CallerId first_caller = 0;  // The caller that caused the run; 0: none.
+  absl::Status refusal;       // The store error with which callers were told that nothing has run, or OK.
+  absl::Status not_started;   // kReturning: the reply once the record is gone.
+
+  Record record;                // As stored, or as being stored.
+  uint64_t revision = 0;        // The revision of the stored record, or 0 if there is none.
+  bool has_taken_over = false;  // This server took the record over from a dead owner.
+
+  const RequestId& id() const { return input.id; }
+};
+
+class Requests {
+ public:
+  // Both must outlive the table.
+  Requests(EngineCounts* counts, EngineOutput* output) : counts_(counts), output_(output) {}
+
+  // The pointers are valid until Erase. Find returns null if there is no such request. REQUIRES, for Add:
+  // there is none.
+  Request* Add(Request request);
+  Request* Find(const RequestId& id);
+  const Request* Find(const RequestId& id) const;
+  // REQUIRES: the request has no callers.
+  void Erase(Request* request);
+  // In ascending order.
+  std::vector<RequestId> Ids() const;
+  size_t size() const { return requests_.size(); }
+  uint64_t params_bytes() const { return params_bytes_; }
+
+  // Makes the caller wait for the request. REQUIRES: the caller waits for no other request.
+  void AddCaller(Request* request, CallerId caller);
+  // Removes the caller without a reply, and returns its request. Returns null for an unknown caller.
+  Request* RemoveCaller(CallerId caller);
+
+  // These reply to all callers of the request. ReplyWithOutcome and Abort also end the call in the log.
+  void ReplyWithOutcome(Request* request);
+  void Abort(Request* request, const absl::Status& status);
+  void ReplyWithError(Request* request, const absl::Status& status);
+  // Replies to a caller that waits for no request.
+  void Refuse(CallerId caller, const absl::Status& status);
+
+  CallLog* log() { return &log_; }
+  const CallLog& log() const { return log_; }
+
+ private:
+  EngineCounts* const counts_;
+  EngineOutput* const output_;
+  std::map<RequestId, Request> requests_;
+  std::map<CallerId, Request*> callers_;
+  uint64_t params_bytes_ = 0;
+  CallLog log_;
+};
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_CORE_REQUESTS_H_
