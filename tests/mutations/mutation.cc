@@ -284,6 +284,11 @@ constexpr Description kAll[] = {
     {Mutation::kNewNameAfterOutage, Part::kFunctions, "new-name-after-outage"},
     // A record is taken from an owner that has returned since it was found dead.
     {Mutation::kReturnedOwnerIgnored, Part::kFunctions, "returned-owner-ignored"},
+    {Mutation::kAdoptionReversesOrder, Part::kFunctions, "adoption-reverses-order"},
+    {Mutation::kAdoptionNotExclusive, Part::kFunctions, "adoption-not-exclusive"},
+    {Mutation::kQueuedCallExpires, Part::kFunctions, "queued-call-expires"},
+    {Mutation::kCancellationNotStored, Part::kFunctions, "cancellation-not-stored"},
+    {Mutation::kCancelledRunRepeated, Part::kFunctions, "cancelled-run-repeated"},
 
     // A former primary keeps the writes that its successor lacks.
     {Mutation::kNoUndo, Part::kStore, "no-undo"},

@@ -158,6 +158,11 @@ enum class Mutation {
   kStoreIdIgnored,
   kNewNameAfterOutage,
   kReturnedOwnerIgnored,
+  kAdoptionReversesOrder,
+  kAdoptionNotExclusive,
+  kQueuedCallExpires,
+  kCancellationNotStored,
+  kCancelledRunRepeated,
 
   kNoUndo,
   kNoFencing,

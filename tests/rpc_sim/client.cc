@@ -75,7 +75,11 @@ void Client::Begin(const std::string& method) {
   Job job;
   job.request = !env_.calls->empty() && random_.Percent(12) ? Reused() : NewRequest(method);
   env_.calls->push_back(job.request);
+  job.is_detached = random_.Percent(env_.setup->detached_percent);
   jobs_.push_back(std::move(job));
+  if (random_.Percent(env_.setup->cancelled_percent)) {
+    env_.scheduler->AfterMs(random_.Below(300), [this, index = jobs_.size() - 1] { Cancel(index); });
+  }
   if (!down_) Try(jobs_.size() - 1);
 }
 
@@ -90,13 +94,30 @@ size_t Client::ServerFor(const RequestId& id) {
 // even one that was rejected binds the call.
 size_t Client::Route(Job* job, Request* attempt) {
   const size_t first = ServerFor(attempt->id);
-  const bool may_move =
-      env_.setup->has_load_balancer && job->store.is_bound() && attempt->kind == Request::Kind::kCall;
+  const bool may_move = env_.setup->has_load_balancer && job->store.is_bound() && attempt->MayRunFunction();
   const size_t server = may_move ? random_.Below(env_.setup->servers) : first;
   if (server != first) env_.journal->Strike(Fault::kOtherStore);
   attempt->store_id = job->store.StoreForAttempt(env_.setup->StoreIdOf(server));
   job->store.Bind(attempt->store_id);
   return server;
+}
+
+// A few attempts use the other method, which detaches a call in progress or waits for a detached one.
+Request::Kind Client::DrawKind(const Job& job) {
+  if (random_.Percent(job.tries > 1 ? 15 : 3)) return Request::Kind::kLook;
+  const bool switches = env_.setup->detached_percent > 0 && random_.Percent(15);
+  return job.is_detached != switches ? Request::Kind::kStart : Request::Kind::kCall;
+}
+
+// Makes one attempt, and leaves the check of its response to the oracle.
+void Client::Cancel(size_t index) {
+  Request request = jobs_[index].request;
+  request.kind = Request::Kind::kCancel;
+  request.attempt = next_attempt_++;
+  request.clock = ++clock_;
+  request.timeout_ms = random_.Between(5, 900);
+  const size_t server = ServerFor(request.id);
+  env_.send(server, std::move(request));
 }
 
 void Client::Try(size_t index) {
@@ -109,7 +130,8 @@ void Client::Try(size_t index) {
     request.attempt = next_attempt_++;
     if (!healed_ && random_.PerMille(5)) clock_ += random_.Between(1, uint64_t{1} << 22);
     request.clock = ++clock_;
-    request.kind = random_.Percent(job.tries > 1 ? 15 : 3) ? Request::Kind::kLook : Request::Kind::kCall;
+    request.kind = DrawKind(job);
+    if (request.kind == Request::Kind::kLook && random_.Percent(50)) request.wait_ms = random_.Below(500);
     request.timeout_ms = random_.Percent(30) ? random_.Between(5, 80) : random_.Between(200, 900);
     const size_t server = Route(&job, &request);
     job.attempts[request.attempt] = server;
@@ -150,6 +172,7 @@ void Client::Receive(const Response& response) {
   job.last_answer = response.status.ok() ? "an outcome" : ErrorReason(response.status);
   const bool known = ErrorReason(response.status) != "REQUEST_ID_UNKNOWN" && response.final == Final::kYes;
   if (IsFinal(response.status) && known) return Done(index);
+  if (response.final == Final::kDetached && random_.Percent(60)) return Done(index);
   // Without a retry, only the sweep can find a record that a late duplicate creates.
   if (job.last_answer == "RUN_NOT_STARTED" && random_.Percent(30)) return Done(index);
   if (job.attempts.empty()) TryLater(index);

@@ -1,6 +1,7 @@
 // A simulated client with several calls in progress. It retries each call with the same request id, possibly
 // at another server, until it has a final answer. It may abandon an attempt, make two attempts at once, crash
-// and continue with its saved ids, or repeat a finished call much later.
+// and continue with its saved ids, or repeat a finished call much later. It detaches some calls, and cancels
+// some.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_RPC_SIM_CLIENT_H_
@@ -51,6 +52,7 @@ class Client {
     std::map<uint64_t, size_t> attempts;  // In progress. Maps each attempt to its server.
     size_t tries = 0;
     bool done = false;
+    bool is_detached = false;
     std::string last_answer;
   };
 
@@ -60,6 +62,8 @@ class Client {
   size_t ServerFor(const RequestId& id);
   // Returns the server that an attempt reaches, and sets the store that the attempt names.
   size_t Route(Job* job, Request* attempt);
+  Request::Kind DrawKind(const Job& job);
+  void Cancel(size_t job);
   void Try(size_t job);
   void TimedOut(size_t job, uint64_t attempt);
   void TryLater(size_t job);

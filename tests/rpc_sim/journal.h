@@ -36,6 +36,10 @@ namespace lamppost::rpc::sim {
   X(kReturned, "returned", "an id is returned only if it has never run, and durably before the reply")   \
   X(kOrder, "order", "at one server, the calls of a function get slots in the order of arrival")         \
   X(kWanted, "wanted", "a call gets a slot only while a caller waits")                                   \
+  X(kDetached, "detached", "each acknowledged StartCall is durable, and gets an outcome")                \
+  X(kQueueOrder, "queue-order", "detached calls run in the order of arrival, also after a crash")        \
+  X(kAdopted, "adopted", "one server adopts all queued calls that a dead one had for a function")        \
+  X(kCancelled, "cancelled", "a cancellation is durable before the reply, and no run begins after it")   \
   X(kReplies, "replies", "each waiting caller gets one reply")                                           \
   X(kBounds, "bounds", "runs and queues stay within their limits")                                       \
   X(kLiveness, "I14", "after the faults, all calls are answered and all servers idle in bounded time")

@@ -35,7 +35,7 @@ namespace lamppost::rpc::sim {
       {"cancel-ignored", {"replies"}},
       {"params-not-kept", {"I11"}, 1102},
       {"queue-unbounded", {"bounds"}},
-      {"age-before-join", {"expired"}, 2769},
+      {"age-before-join", {"expired"}, 3047},
       {"record-not-observed", {"I1"}},
       {"started-id-returned", {"returned", "I10a"}},
       {"taken-over-id-returned", {"returned"}},
@@ -48,6 +48,11 @@ namespace lamppost::rpc::sim {
       {"store-id-ignored", {"I10a"}},
       {"new-name-after-outage", {"I10d"}},
       {"returned-owner-ignored", {"I10d", "I10e"}},
+      {"adoption-reverses-order", {"queue-order"}},
+      {"adoption-not-exclusive", {"adopted"}},
+      {"queued-call-expires", {"detached", "returned"}},
+      {"cancellation-not-stored", {"cancelled"}},
+      {"cancelled-run-repeated", {"cancelled"}},
   };
   return table;
 }

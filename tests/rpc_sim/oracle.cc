@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "services/common/error.h"
 #include "services/rpc/core/call_errors.h"
 
@@ -34,8 +35,9 @@ void Oracle::Stored(const RequestId& id, const std::string& value) {
                     " is recorded again after its expiry");
   }
   switch (record->state) {
+    case Record::State::kQueued:
     case Record::State::kRunning:
-      StoredRunning(id, &facts, *record);
+      StoredUnfinished(id, &facts, *record);
       break;
     case Record::State::kDone:
       StoredDone(id, &facts, *record);
@@ -44,22 +46,31 @@ void Oracle::Stored(const RequestId& id, const std::string& value) {
       facts.outcome_deleted = true;
       break;
   }
+  detached_.Stored(id, *record);
   facts.stored = *record;
 }
 
-void Oracle::StoredRunning(const RequestId& id, Facts* facts, const Record& record) {
+void Oracle::StoredUnfinished(const RequestId& id, Facts* facts, const Record& record) {
   CheckStamp(record.started, absl::StrCat(Name(id), " started"));
   if (facts->stored) {
     const Record& before = *facts->stored;
-    journal_.Expect(CheckId::kSameOutcome, before.state == Record::State::kRunning, Name(id),
-                    " runs again after it has finished");
-    journal_.Expect(CheckId::kRepeat, before.repeat == Repeat::kIdempotent, Name(id),
-                    " is taken over, although it is not idempotent");
-    journal_.Expect(CheckId::kRepeat, !is_alive_(before.owner), Name(id), " is taken over from ",
-                    before.owner, ", which is alive");
-    journal_.Count("takeovers");
-    facts->is_taken_over = true;
+    journal_.Expect(CheckId::kSameOutcome,
+                    before.state == Record::State::kRunning || before.state == Record::State::kQueued,
+                    Name(id), " runs again after it has finished");
+    const bool changes_owner = before.owner != record.owner;
+    journal_.Expect(CheckId::kRepeat, !changes_owner || !is_alive_(before.owner), Name(id),
+                    " is taken over from ", before.owner, ", which is alive");
+    // The previous owner has accepted the call by its own clock.
+    if (changes_owner && before.detached) facts->too_old_for.erase(record.owner);
+    if (before.state == Record::State::kRunning && !IsSameRun(before, record)) {
+      journal_.Expect(CheckId::kRepeat, before.repeat == Repeat::kIdempotent, Name(id),
+                      " is taken over, although it is not idempotent");
+      journal_.Count("takeovers");
+      facts->is_taken_over = true;
+    }
   }
+  facts->was_detached |= record.detached.has_value();
+  if (record.state != Record::State::kRunning) return;
   facts->recorded.insert({record.owner, record.run});
 }
 
@@ -73,20 +84,28 @@ void Oracle::StoredDone(const RequestId& id, Facts* facts, const Record& record)
   }
   facts->outcome = outcome;
   if (outcome.kind != Outcome::Kind::kUnknown || !facts->stored) return;
-  if (outcome.error.message == StrayRecordOutcome().error.message) {
+  // Another server may detach a stray record, and the adopter then ends it as an interrupted run.
+  const bool is_detached_stray = facts->stored->detached && facts->starts.empty() && !facts->returned.empty();
+  if (outcome.error.message == StrayRecordOutcome().error.message || is_detached_stray) {
     journal_.Count("stray records");
     return journal_.Expect(CheckId::kUnknown, facts->starts.empty() && !facts->returned.empty(), Name(id),
                            " counts as stray, but has started or was never returned");
+  }
+  if (facts->stored->state == Record::State::kQueued) {
+    return journal_.Expect(CheckId::kUnknown,
+                           facts->is_taken_over && journal_.Excused("changed-function", setup_.swaps > 0),
+                           Name(id), " has an unknown outcome, although it was queued");
   }
   const std::string& owner = facts->stored->owner;
   const bool shut_down = outcome.error.reason == kShutDown;
   journal_.Count(shut_down ? "unknown, shut down" : "unknown, crashed");
   journal_.Expect(CheckId::kUnknown, shut_down ? killed_owners_.count(owner) > 0 : !is_alive_(owner),
                   Name(id), " has an unknown outcome, although its owner ", owner, " is alive");
-  journal_.Expect(
-      CheckId::kUnknown,
-      facts->stored->repeat == Repeat::kOnce || journal_.Excused("changed-function", setup_.swaps > 0),
-      Name(id), " has an unknown outcome, although it is idempotent");
+  journal_.Expect(CheckId::kUnknown,
+                  facts->stored->repeat == Repeat::kOnce ||
+                      (facts->stored->detached && facts->stored->interruptions >= setup_.engine.reruns_max) ||
+                      journal_.Excused("changed-function", setup_.swaps > 0),
+                  Name(id), " has an unknown outcome, although it is idempotent");
 }
 
 void Oracle::Deleted(const RequestId& id, uint64_t expiry_bound_ms) {
@@ -139,6 +158,7 @@ uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec
   if (!facts.starts.empty()) journal_.Count("runs repeated");
   journal_.Expect(CheckId::kReused, facts.starts.empty() || facts.started_call == what, Name(request.id),
                   " was started for ", facts.started_call, " and is now started for ", what);
+  detached_.Started(incarnation.server, incarnation.owner, spec, request.id);
   facts.started_call = what;
   facts.starts.push_back(start);
   runs_.push_back({request.id, spec.name, incarnation.server});
@@ -178,13 +198,21 @@ void Oracle::KillsAll(const IncarnationFacts& incarnation) {
 }
 
 void Oracle::Received(const Request& request) {
-  if (request.kind == Request::Kind::kCall) ids_[request.id].calls.insert(request.MethodAndParams());
+  if (request.kind == Request::Kind::kCancel) ids_[request.id].was_asked_to_cancel = true;
+  if (!request.MayRunFunction()) return;
+  ids_[request.id].calls.insert(request.MethodAndParams());
+  detached_.Received(request.id);
 }
 
 void Oracle::CallReplied(const IncarnationFacts& incarnation, const Request& request,
                          const absl::StatusOr<CallReply>& reply, uint64_t clock) {
   if (!reply.ok()) return CheckRefusal(incarnation, request, reply.status());
   Facts& facts = ids_[request.id];
+  if (reply->state != CallInfo::State::kDone) {
+    journal_.Expect(CheckId::kReplies, request.kind == Request::Kind::kStart, Name(request.id),
+                    " is answered without an outcome");
+    return detached_.Acknowledged(incarnation.server, request);
+  }
   CheckOutcome(request.id, facts, reply->outcome, clock);
   journal_.Expect(CheckId::kReused, facts.starts.empty() || facts.started_call == request.MethodAndParams(),
                   Name(request.id), " ran for ", facts.started_call, ", but its outcome answers ",
@@ -202,6 +230,7 @@ void Oracle::LookReplied(const IncarnationFacts& incarnation, const Request& req
                          const absl::StatusOr<CallInfo>& reply, uint64_t clock) {
   if (!reply.ok()) return CheckRefusal(incarnation, request, reply.status());
   Facts& facts = ids_[request.id];
+  if (request.kind == Request::Kind::kCancel) detached_.CancelReplied(request.id, *reply);
   if (reply->state == CallInfo::State::kDone) {
     if (reply->outcome) return CheckOutcome(request.id, facts, *reply->outcome, clock);
     return journal_.Violated(CheckId::kReplies,
@@ -225,8 +254,12 @@ void Oracle::CheckOutcome(const RequestId& id, const Facts& facts, const Outcome
   journal_.Count("replies with an outcome");
   const std::optional<uint64_t> start = StartOf(outcome);
   if (!start) {
-    const bool is_explained =
-        outcome.error.reason == "NOT_EXECUTABLE" ? !facts.not_started.empty() : !facts.starts.empty();
+    const std::string& reason = outcome.error.reason;
+    bool is_explained =
+        !facts.starts.empty() || (absl::StartsWith(reason, "CANCELLED") && facts.was_asked_to_cancel);
+    if (reason == "NOT_EXECUTABLE") {  // A detached call also fails if its function is missing.
+      is_explained = !facts.not_started.empty() || (facts.was_detached && setup_.swaps > 0);
+    }
     journal_.Expect(CheckId::kAcknowledged, outcome.kind == Outcome::Kind::kUnknown || is_explained, Name(id),
                     " has an error as its outcome, but never started");
     return;
@@ -267,10 +300,17 @@ void Oracle::CheckRefusal(const IncarnationFacts& incarnation, const Request& re
   }
   if (reason == "REQUEST_STORE_FULL") return journal_.Strike(Fault::kStoreFull);
   if (status.code() == absl::StatusCode::kResourceExhausted) journal_.Strike(Fault::kBusy);
-  static const auto* const kReasons = new std::set<std::string>{
-      "FUNCTION_BUSY",   "OVERLOADED",       "SHUTTING_DOWN",      "REQUEST_STORE_UNAVAILABLE",
-      "CLOCK",           "FUNCTION_UNKNOWN", "REQUEST_ID_UNKNOWN", "REQUEST_ID_FROM_THE_FUTURE",
-      "RUN_INTERRUPTED", "STORAGE_FAILED"};
+  static const auto* const kReasons = new std::set<std::string>{"FUNCTION_BUSY",
+                                                                "OVERLOADED",
+                                                                "SHUTTING_DOWN",
+                                                                "REQUEST_STORE_UNAVAILABLE",
+                                                                "CLOCK",
+                                                                "FUNCTION_UNKNOWN",
+                                                                "REQUEST_ID_UNKNOWN",
+                                                                "REQUEST_ID_FROM_THE_FUTURE",
+                                                                "RUN_INTERRUPTED",
+                                                                "STORAGE_FAILED",
+                                                                "STARTING"};
   journal_.Count(reason == "REQUEST_ID_FROM_THE_FUTURE" ? "rejected as from the future" : "other rejections");
   journal_.Expect(CheckId::kReplies, kReasons->count(reason) > 0, Name(request.id),
                   " gets an unexpected error: ", status.ToString());

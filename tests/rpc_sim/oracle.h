@@ -18,6 +18,7 @@
 #include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
 #include "services/rpc/core/request_store.h"
+#include "tests/rpc_sim/detached_oracle.h"
 #include "tests/rpc_sim/journal.h"
 #include "tests/rpc_sim/setup.h"
 #include "tests/rpc_sim/wire.h"
@@ -36,7 +37,8 @@ class Oracle {
   // Whether the store considers the owner alive.
   using IsAliveFn = std::function<bool(const std::string& owner)>;
 
-  Oracle(const Setup& setup, Journal* journal) : setup_(setup), journal_(*journal) {}
+  Oracle(const Setup& setup, Journal* journal)
+      : setup_(setup), journal_(*journal), detached_(setup, journal, &is_alive_) {}
   void SetIsAlive(IsAliveFn is_alive) { is_alive_ = std::move(is_alive); }
 
   // Changes in the store. Called once they are durable.
@@ -45,6 +47,9 @@ class Oracle {
   void ExpiryBoundRaised(uint64_t expiry_bound_ms);
   // The store has no record of the id and reports it as expired.
   void FoundExpired(const RequestId& id);
+
+  // A running server has got a new lease after it had lost its old one.
+  void LeaseRegained(const std::string& owner) { detached_.LeaseRegained(owner); }
 
   // Events of runs. Started returns the run's number in the oracle, which the run's outcome contains.
   uint64_t Started(const IncarnationFacts& incarnation, const FunctionSpec& spec, const RunRequest& request);
@@ -63,6 +68,8 @@ class Oracle {
   void LookReplied(const IncarnationFacts& incarnation, const Request& request,
                    const absl::StatusOr<CallInfo>& reply, uint64_t clock);
 
+  // The time for all calls to finish has passed.
+  void Settled() { detached_.Settled(); }
   // Checks the remaining records once everything is idle.
   void AtRest(const std::map<RequestId, StoredRecord>& records);
 
@@ -83,6 +90,8 @@ class Oracle {
     // The latest run that has failed to start in each incarnation, by its owner name.
     std::map<std::string, RunId> not_started;
     bool is_taken_over = false;
+    bool was_detached = false;
+    bool was_asked_to_cancel = false;
     std::vector<uint64_t> starts;
     std::string started_call;     // Method and params of its runs.
     std::set<std::string> calls;  // The methods and params of its calls.
@@ -94,7 +103,7 @@ class Oracle {
     std::set<std::string> too_old_for;
   };
 
-  void StoredRunning(const RequestId& id, Facts* facts, const Record& record);
+  void StoredUnfinished(const RequestId& id, Facts* facts, const Record& record);
   void StoredDone(const RequestId& id, Facts* facts, const Record& record);
   void CheckStamp(const Timestamp& stamp, const std::string& event);
   void CheckOutcome(const RequestId& id, const Facts& facts, const Outcome& outcome, uint64_t clock);
@@ -105,6 +114,7 @@ class Oracle {
   const Setup& setup_;
   Journal& journal_;
   IsAliveFn is_alive_;
+  DetachedOracle detached_;
   std::map<RequestId, Facts> ids_;
   std::vector<Run> runs_;
   std::map<std::pair<size_t, std::string>, size_t> running_;  // By server and function.

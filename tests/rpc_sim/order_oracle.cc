@@ -8,7 +8,7 @@
 
 namespace lamppost::rpc::sim {
 
-void OrderOracle::Called(CallerId caller, const Request& request) {
+void OrderOracle::Called(CallerId caller, const Request& request, uint64_t wall_ms) {
   callers_[caller] = request.id;
   first_arrivals_.insert({request.id, ++arrivals_});
   const Call arrived{Call::State::kQueued, request.method, request.MethodAndParams(), arrivals_};
@@ -22,7 +22,8 @@ void OrderOracle::Called(CallerId caller, const Request& request) {
     }
   }
   const EngineLoad load = engine_.load();
-  if (engine_.registry()->Find(request.method) == nullptr ||
+  const bool is_too_old = Sweeper(setup_.engine.sweeper).IsTooOld(request.id, wall_ms);
+  if (engine_.registry()->Find(request.method) == nullptr || is_too_old || detached_.contains(request.id) ||
       journal_.Excused("no-place", load.records >= load.records_max || !engine_.store_room().ok())) {
     call.state = Call::State::kUnordered;
   }
@@ -47,6 +48,11 @@ void OrderOracle::Ticked(uint64_t steady_ms) {
 
 void OrderOracle::StoreAnswered(const StoreAnswer& answer) {
   if (!answer.record) return;
+  if (IsDetached(answer.record->value)) {
+    detached_.insert(answer.record->id);
+    const Record record = DecodeRecord(answer.record->value).value();
+    if (record.owner != owner_) adopted_[record.method].insert(answer.record->id);
+  }
   const auto it = calls_.find(answer.record->id);
   if (it != calls_.end()) it->second.state = Call::State::kUnordered;
 }
@@ -86,9 +92,17 @@ void OrderOracle::Replied(const EngineOutput::Reply& reply, uint64_t steady_ms) 
 
 void OrderOracle::Recorded(const RequestId& id, const std::string& value) {
   const absl::StatusOr<Record> record = DecodeRecord(value);
-  if (!record.ok() || record->state != Record::State::kRunning || record->run <= latest_run_) return;
-  latest_run_ = record->run;
+  if (!record.ok()) return;
   const auto it = calls_.find(id);
+  const bool is_new_run =
+      record->state == Record::State::kRunning && record->owner == owner_ && record->run > latest_run_;
+  if (is_new_run) latest_run_ = record->run;
+  const bool was_detached = record->detached && !detached_.insert(id).second;
+  if (!is_new_run || was_detached) {
+    const bool is_cancelled = record->outcome.error.reason == "CANCELLED_BEFORE_START";
+    if (it != calls_.end() && (record->detached || is_cancelled)) it->second.state = Call::State::kUnordered;
+    return;
+  }
   journal_.Expect(CheckId::kWanted, it != calls_.end() && !it->second.callers.empty(), ToString(id),
                   " gets a slot, although no caller waits for it");
   if (it == calls_.end() || journal_.Excused("restart", is_draining_)) return;

@@ -1,6 +1,6 @@
 // Checks that the calls of a function get their slots in the order of their first arrival, and only while a
 // caller waits. Observes the inputs and outputs of one engine. A call has got its slot when the engine tries
-// to record a new run.
+// to record a new run. Once a call is stored as detached, DetachedOracle checks its order instead.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_RPC_SIM_ORDER_ORACLE_H_
@@ -23,17 +23,20 @@ namespace lamppost::rpc::sim {
 class OrderOracle {
  public:
   // All arguments must outlive the oracle.
-  OrderOracle(const Setup* setup, Journal* journal, const Engine* engine)
-      : setup_(*setup), journal_(*journal), engine_(*engine) {}
+  OrderOracle(const Setup* setup, Journal* journal, const Engine* engine, std::string owner)
+      : setup_(*setup), journal_(*journal), engine_(*engine), owner_(std::move(owner)) {}
 
   // Call these before the engine gets the input.
-  void Called(CallerId caller, const Request& request);
+  void Called(CallerId caller, const Request& request, uint64_t wall_ms);
   void Left(CallerId caller, uint64_t steady_ms);
   void Ticked(uint64_t steady_ms);
   void StoreAnswered(const StoreAnswer& answer);
   void Drained() { is_draining_ = true; }
   // Call it after each input, with the output of that input.
   void Produced(const EngineOutput& output, uint64_t steady_ms);
+
+  // The number of calls of the function that the engine has read from the queues of other server processes.
+  size_t AdoptedCalls(const std::string& method) { return adopted_[method].size(); }
 
  private:
   struct Call {
@@ -58,6 +61,9 @@ class OrderOracle {
   const Setup& setup_;
   Journal& journal_;
   const Engine& engine_;
+  const std::string owner_;
+  std::set<RequestId> detached_;
+  std::map<std::string, std::set<RequestId>> adopted_;  // By function.
   std::map<RequestId, Call> calls_;
   std::map<CallerId, RequestId> callers_;  // Those that wait.
   std::map<RequestId, uint64_t> first_arrivals_;

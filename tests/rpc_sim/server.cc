@@ -101,6 +101,8 @@ void Server::Boot() {
   PlanTake();
   PlanTick();
   env_.scheduler->AfterMs(env_.setup->lease_ms / 3, [this, number] { Renew(number); });
+  DeliverLater(random_.Below(20'000),
+               [this](Incarnation* incarnation) { incarnation->engine.Resume(Now()); });
 }
 
 void Server::Crash(Fault how) {
@@ -211,11 +213,12 @@ void Server::CheckBounds() {
   for (const auto& [name, function] : incarnation_->engine.registry()->functions()) {
     const size_t running = incarnation_->engine.Running(name);
     const size_t waiting = incarnation_->engine.Waiting(name);
-    // Calls can also wait for the slots that a kept place holds back.
+    // Calls can also wait for the slots that a kept place holds back. Adopted calls are never rejected.
     const size_t slots_max = env_.setup->ConcurrencyMax(function->spec);
     env_.journal->Expect(CheckId::kBounds,
-                         running <= slots_max && waiting <= slots_max + function->spec.queue_max, name,
-                         " at S", index_, ": ", running, " running, ", waiting, " waiting");
+                         running <= slots_max && waiting <= slots_max + function->spec.queue_max +
+                                                                incarnation_->order.AdoptedCalls(name),
+                         name, " at S", index_, ": ", running, " running, ", waiting, " waiting");
     if (waiting > 0) env_.journal->Count("calls waiting for a concurrency slot");
   }
 }
@@ -242,8 +245,8 @@ void Server::PlanTick() {
 void Server::Receive(const Request& request) {
   if (incarnation_ == nullptr) return;  // The connection is refused, and the client's attempt times out.
   Deliver(incarnation_->number, [this, request](Incarnation* incarnation) {
-    env_.journal->Log("S", index_,
-                      request.kind == Request::Kind::kCall ? " receives a call: " : " receives a look: ",
+    static constexpr const char* kKinds[] = {"call", "look", "start", "cancellation"};
+    env_.journal->Log("S", index_, " receives a ", kKinds[static_cast<int>(request.kind)], ": ",
                       ToString(request.id), " ", request.MethodAndParams(), " by attempt ", request.attempt);
     env_.oracle->Received(request);
     switch (incarnation->clock.Observe(request.clock)) {
@@ -259,13 +262,17 @@ void Server::Receive(const Request& request) {
     }
     const CallerId caller = incarnation->next_caller++;
     incarnation->callers[caller].request = request;
-    if (request.kind == Request::Kind::kLook) {
-      incarnation->engine.Look(caller, request.id, Now());
-    } else {
-      if (request.store_id == env_.setup->StoreIdOf(index_)) incarnation->order.Called(caller, request);
+    if (request.MayRunFunction()) {
+      if (request.store_id == env_.setup->StoreIdOf(index_))
+        incarnation->order.Called(caller, request, Now().wall_ms);
+      const CallMode mode = request.kind == Request::Kind::kStart ? CallMode::kDetached : CallMode::kAttached;
       incarnation->engine.Call(
-          caller, {request.id, request.method, request.params, ToString(request.id), request.store_id},
+          caller, {request.id, request.method, request.params, ToString(request.id), request.store_id, mode},
           Now());
+    } else {
+      const auto action =
+          request.kind == Request::Kind::kCancel ? LookInput::Action::kCancel : LookInput::Action::kRead;
+      incarnation->engine.Look(caller, {request.id, action, request.wait_ms}, Now());
     }
     DeliverLater(request.timeout_ms * 1000, [this, caller](Incarnation* now) { Leave(now, caller); });
   });

@@ -91,7 +91,8 @@ void Server::Answer(const EngineOutput::Reply& reply) {
   const std::optional<uint64_t> clock = incarnation_->clock.Tick();
   if (caller.left || !clock) return;
   env_.oracle->CallReplied(facts_, caller.request, reply.reply, *clock);
-  Respond(caller.request, *clock, reply.reply.status(), Final::kYes);
+  const bool done = !reply.reply.ok() || reply.reply->state == CallInfo::State::kDone;
+  Respond(caller.request, *clock, reply.reply.status(), done ? Final::kYes : Final::kDetached);
 }
 
 void Server::Answer(const EngineOutput::LookReply& reply) {

@@ -43,7 +43,7 @@ struct Server::Incarnation {
         sink(server),
         clock(opened.clock_start),
         engine(options, &clock, opened.owner, std::move(registry)),
-        order(server->env_.setup, server->env_.journal, &engine) {}
+        order(server->env_.setup, server->env_.journal, &engine, opened.owner) {}
 
   const uint64_t number;
   Sink sink;

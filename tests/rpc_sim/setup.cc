@@ -36,6 +36,10 @@ EngineOptions DrawEngine(Random* random) {
   options.store_retry_max_ms = 200;
   options.store_wait_ms = 400;
   options.place_kept_ms = random->Between(50, 600);
+  options.start_retry_ms = 30;
+  options.start_wait_ms = random->Between(50, 600);
+  options.reruns_max = 2;
+  options.scan_interval_ms = random->Between(50, 300);
   options.sweeper.retention_ms = random->Between(1500, 6000);
   options.sweeper.page_interval_ms = 30;
   options.sweeper.page_records = random->Between(2, 10);
@@ -67,6 +71,9 @@ Setup DrawSetup(uint64_t seed) {
   setup.active_ms = random.Between(2000, 6000);
   setup.lease_ms = random.Between(100, 600);
   setup.engine = DrawEngine(&random);
+  setup.engine.store_kind = setup.store;
+  setup.detached_percent = Sometimes(&random, 90);
+  setup.cancelled_percent = Sometimes(&random, 30);
   setup.rates = DrawRates(&random);
   setup.pauses = Sometimes(&random, 5);
   setup.kills = Sometimes(&random, 5);
@@ -97,6 +104,9 @@ const std::vector<SimFunction>& SimFunctions() {
     SimFunction serial = Make("serial", Repeat::kOnce, 100);
     serial.spec.concurrency_max = 1;
     serial.spec.queue_max = 8;
+    all->push_back(serial);
+    serial.spec.name = "serial-again";
+    serial.spec.repeat = Repeat::kIdempotent;
     all->push_back(serial);
     all->push_back(Make("again", Repeat::kIdempotent, 120));
     SimFunction kill = Make("once-kill", Repeat::kOnce, 300);

@@ -27,11 +27,6 @@ inline constexpr uint64_t kSiteJumpMs = uint64_t{400} * 24 * 3600 * 1000;
 // The highest concurrency limit of any function in any registry.
 inline constexpr size_t kConcurrencyMax = 3;
 
-enum class StoreKind {
-  kLocal,   // Each server has a store on its own disk.
-  kShared,  // One store for all servers, behind a network.
-};
-
 // Probabilities in thousandths, while there are faults.
 struct Rates {
   uint64_t request_lost = 0;
@@ -50,7 +45,8 @@ struct Rates {
 
 struct Setup {
   uint64_t seed = 0;
-  StoreKind store = StoreKind::kLocal;
+  StoreKind store =
+      StoreKind::kLocal;  // kLocal: one on the disk of each server. kShared: one behind a network.
   size_t servers = 1;
   // With local stores: the servers have one address, and each attempt reaches any of them. Otherwise a
   // request id always goes to the same server.
@@ -72,7 +68,9 @@ struct Setup {
   size_t outages = 0;     // Of the shared store.
   size_t client_crashes = 0;
   size_t bursts = 0;
-  size_t swaps = 0;  // Of a server's functions.
+  size_t swaps = 0;                // Of a server's functions.
+  uint64_t detached_percent = 0;   // Of the calls.
+  uint64_t cancelled_percent = 0;  // Of the calls.
 
   // The RequestStore::id at this server.
   std::string StoreIdOf(size_t server) const {

@@ -198,6 +198,7 @@ void SharedStore::Renew(size_t server) {
   const std::string& owner = incarnations_[server].owner;
   if (!IsAlive(owner)) {
     env_.journal->Strike(Fault::kLeaseLost);
+    env_.oracle->LeaseRegained(owner);
     env_.journal->Log(owner, " has lost its lease, and gets a new one");
     if (mutation::IsActive(Mutation::kNewNameAfterOutage)) lost_names_.insert(owner);
   }

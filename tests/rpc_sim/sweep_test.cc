@@ -1,4 +1,4 @@
-// Simulates a thousand fleets of function servers.
+// Simulates two thousand fleets of function servers.
 #include "tests/rpc_sim/sweep.h"
 
 #include <iostream>
@@ -8,7 +8,7 @@
 namespace lamppost::rpc::sim {
 namespace {
 
-constexpr uint64_t kSeeds = 1000;
+constexpr uint64_t kSeeds = 2000;
 
 TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   Sweep sweep;
@@ -26,9 +26,10 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
     EXPECT_GE(summary.tally.strikes[i], 20u) << "too rare: " << FaultNames()[i];
   for (size_t i = 0; i < CheckNames().size(); ++i)
     EXPECT_GE(summary.tally.checked[i], 100u) << "checked too rarely: " << CheckNames()[i];
-  for (const char* what : {"takeovers", "runs repeated", "unknown, crashed", "unknown, shut down",
-                           "rejected as expired", "rejected as reused", "replies replayed", "ids returned",
-                           "stray records", "retries at a kept place"}) {
+  for (const char* what :
+       {"takeovers", "runs repeated", "unknown, crashed", "unknown, shut down", "rejected as expired",
+        "rejected as reused", "replies replayed", "ids returned", "stray records", "retries at a kept place",
+        "calls adopted", "cancelled before the start", "cancelled during a run"}) {
     const auto counted = summary.tally.other.find(what);
     EXPECT_TRUE(counted != summary.tally.other.end() && counted->second >= 50) << "too rare: " << what;
   }

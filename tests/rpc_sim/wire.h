@@ -13,7 +13,7 @@
 namespace lamppost::rpc::sim {
 
 struct Request {
-  enum class Kind { kCall, kLook };
+  enum class Kind { kCall, kLook, kStart, kCancel };
 
   Kind kind = Kind::kCall;
   size_t client = 0;
@@ -24,13 +24,16 @@ struct Request {
   Json params;
   std::string store_id;
   uint64_t timeout_ms = 0;  // From the arrival at the server.
+  uint64_t wait_ms = 0;     // For kLook.
+
+  bool MayRunFunction() const { return kind == Kind::kCall || kind == Kind::kStart; }
 
   // Method and params, which must not change under the same id.
   std::string MethodAndParams() const { return method + CanonicalText(params); }
 };
 
-// kNotYet: there is no outcome yet.
-enum class Final { kYes, kNotYet };
+// kNotYet: there is no outcome yet. kDetached: the same, but the call needs no caller.
+enum class Final { kYes, kNotYet, kDetached };
 
 struct Response {
   size_t client = 0;

@@ -176,6 +176,11 @@ bool World::RunUntil(uint64_t time_ms) {
 }
 
 bool World::IsIdle() const {
+  for (const auto& store : stores_) {
+    for (const auto& [id, stored] : store->table().records()) {
+      if (IsDetached(stored.value)) return false;
+    }
+  }
   return std::all_of(servers_.begin(), servers_.end(), [](const auto& server) { return server->IsIdle(); }) &&
          std::all_of(clients_.begin(), clients_.end(), [](const auto& client) { return client->IsIdle(); });
 }
@@ -200,6 +205,7 @@ void World::Settle() {
   for (size_t i = 0; i < servers_.size(); ++i) {
     journal_.Expect(CheckId::kLiveness, servers_[i]->IsIdle(), "S", i, " is not idle");
   }
+  oracle_.Settled();
   if (!IsIdle()) return;
   for (const auto& store : stores_) {
     oracle_.AtRest(store->table().records());

@@ -71,6 +71,14 @@ inline absl::Status OutcomeNotStored(const absl::Status& refusal) {
                             kRefusalRetryDelayMs);
 }
 
+// As OutcomeNotStored, for a cancellation that may have been stored.
+inline absl::Status CancellationNotConfirmed(const absl::Status& refusal) {
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kStorageFailed,
+      absl::StrCat("the call may or may not be cancelled, because ", refusal.message(), "; cancel it again"),
+      kRefusalRetryDelayMs);
+}
+
 // Appears only in the call log, because all callers have disconnected.
 inline absl::Status AllCallersLeft() {
   return MakeError(absl::StatusCode::kCancelled, reasons::kCancelled,
@@ -93,6 +101,36 @@ inline absl::Status StoreUnavailable() {
                             "the request store cannot be reached", kRefusalRetryDelayMs);
 }
 
+inline absl::Status RequestStoreNotDurable() {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRequestStoreNotDurable,
+                   "cannot detach the call, because this server keeps its request store in memory, and a "
+                   "restart would lose the call; start the server without --request-store memory");
+}
+
+inline absl::Status StillRestoring() {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kStarting,
+                            "the server is still restoring its queue", kRefusalRetryDelayMs);
+}
+
+inline Outcome ErrorOutcome(absl::string_view reason, absl::string_view message) {
+  Outcome outcome;
+  outcome.kind = Outcome::Kind::kError;
+  outcome.error.reason = std::string(reason);
+  outcome.error.message = std::string(message);
+  return outcome;
+}
+
+inline Outcome CancelledBeforeStart() {
+  return ErrorOutcome(reasons::kCancelledBeforeStart, "the call was cancelled before its function started");
+}
+
+// For a cancelled call whose run has ended with a crash or a shutdown.
+inline Outcome CancelledAfterInterruption() {
+  return ErrorOutcome(reasons::kCancelled,
+                      "the call was cancelled, and its server stopped during a run; the function may or may "
+                      "not have finished");
+}
+
 inline Outcome UnknownOutcome(absl::string_view reason, absl::string_view message) {
   Outcome outcome;
   outcome.kind = Outcome::Kind::kUnknown;
@@ -107,6 +145,11 @@ inline constexpr char kShutDown[] = "SHUT_DOWN";
 inline Outcome ServerCrashed() {
   return UnknownOutcome(kServerCrashed,
                         "the server stopped during the run; the function may or may not have finished");
+}
+
+// The outcome for a run whose owner is dead, and that may not be repeated.
+inline Outcome OutcomeAfterCrash(const Record& record) {
+  return record.is_cancelled ? CancelledAfterInterruption() : ServerCrashed();
 }
 
 // The outcome for a stray record: a record whose owner is alive, but is not running the call (see

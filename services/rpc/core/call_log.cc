@@ -17,6 +17,16 @@ CallLog::Number CallLog::Attempted(CallerId caller, const CallInput& input, cons
   return number;
 }
 
+CallLog::Number CallLog::Adopted(const CallInput& input, const Record& record) {
+  const Number number = Open(input, record.fingerprint, record.detached->params);
+  LoggedCall& call = calls_.at(number);
+  call.attempts = std::max<uint64_t>(call.attempts, 1);
+  call.received_unix_ms = record.first_seen_ms;
+  call.is_in_engine = !call.HasEnded();
+  Queued(number);
+  return number;
+}
+
 void CallLog::Held(CallerId caller, const CallInput& input) {
   const std::string params = CanonicalText(input.params);
   const Number number = Open(input, Fingerprint(input.method, params), params);
@@ -63,6 +73,10 @@ CallLog::Number CallLog::Open(const CallInput& input, const std::string& fingerp
   return number;
 }
 
+void CallLog::Queued(Number number) {
+  if (LoggedCall* const call = FindInProgress(number)) call->state = LoggedCall::State::kQueued;
+}
+
 void CallLog::Started(Number number) {
   if (LoggedCall* const call = FindInProgress(number)) call->state = LoggedCall::State::kRunning;
 }
@@ -78,6 +92,13 @@ void CallLog::Finished(Number number, const Outcome& outcome) {
 
 void CallLog::Aborted(Number number, const absl::Status& reason) {
   if (LoggedCall* const call = End(number, LoggedCall::State::kAborted)) call->abort_reason = reason;
+}
+
+void CallLog::Remove(Number number) {
+  const LoggedCall* const call = FindInProgress(number);
+  if (call == nullptr) return;
+  numbers_.erase({call->id, call->fingerprint});
+  calls_.erase(number);
 }
 
 LoggedCall* CallLog::FindInProgress(Number number) {

@@ -58,6 +58,8 @@ class CallLog {
   // CanonicalText of the params.
   Number Attempted(CallerId caller, const CallInput& input, const std::string& fingerprint,
                    const std::string& params);
+  // Adds a detached call that an earlier server has received, and returns its number.
+  Number Adopted(const CallInput& input, const Record& record);
   // Counts an attempt that an injected fault delays before it reaches the engine (a "held" attempt).
   // Attempted or TurnedAway must follow for the same caller.
   void Held(CallerId caller, const CallInput& input);
@@ -65,10 +67,13 @@ class CallLog {
   // attempt is in progress. Does nothing if `caller` has no held attempt.
   void TurnedAway(CallerId caller, const absl::Status& reason);
   // These functions ignore calls that have ended.
+  void Queued(Number number);
   void Started(Number number);
   void Progressed(Number number, const Progress& progress);
   void Finished(Number number, const Outcome& outcome);
   void Aborted(Number number, const absl::Status& reason);
+  // Removes a call that continues on another server.
+  void Remove(Number number);
 
   // Newest first.
   const Calls& calls() const { return calls_; }

@@ -12,6 +12,7 @@ namespace lamppost::rpc {
 
 void CallQueue::Enter(const Ticket& ticket) {
   slots_[ticket.function].queue.emplace(ticket.place, ticket.id);
+  last_place_ = std::max(last_place_, ticket.place);
   changed_.insert(ticket.function);
 }
 

@@ -8,6 +8,7 @@
 #ifndef LAMPPOST_SERVICES_RPC_CORE_CALL_QUEUE_H_
 #define LAMPPOST_SERVICES_RPC_CORE_CALL_QUEUE_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -34,8 +35,9 @@ class CallQueue {
     RequestId id;
   };
 
-  // Returns a place behind all earlier ones.
-  Place NewPlace() { return ++last_place_; }
+  // Returns a place behind all places that it has returned or that were in the queue. Places follow the wall
+  // clock where possible, so that calls adopted from another server are queued by the time of their arrival.
+  Place NewPlace(uint64_t wall_ms) { return last_place_ = std::max(last_place_ + 1, wall_ms * 1000); }
   // Puts a call into the queue at its place, unless it is already there.
   void Enter(const Ticket& ticket);
   // Counts the call as waiting for a slot. REQUIRES: the call is in the queue.
@@ -45,6 +47,7 @@ class CallQueue {
   // Takes a call out of the queue, if it is there.
   void Withdraw(const Ticket& ticket);
   bool Contains(const Ticket& ticket) const;
+  std::optional<RequestId> First(const std::string& function) const;
 
   // Notes that a queued call holds up the calls behind it until `until_ms`, when TakeOverdue returns it.
   void Hold(const Ticket& ticket, uint64_t until_ms) { holds_.Set(ticket.id, until_ms); }
@@ -69,7 +72,6 @@ class CallQueue {
     std::set<Entry> queue;
     std::set<Entry> waiting;  // The part of `queue` for which Wait has been called.
   };
-  std::optional<RequestId> First(const std::string& function) const;
   void DropIfUnused(const std::string& function);
 
   std::map<std::string, Slots, std::less<>> slots_;  // Functions with runs or a queue.

@@ -11,13 +11,20 @@
 
 namespace lamppost::rpc {
 
+enum class StoreKind {
+  kMemory,  // A restart empties the store, so it cannot hold detached calls.
+  kLocal,   // Durable, and used by one server process at a time.
+  kShared,  // Durable, and used by several servers.
+};
+
 struct EngineOptions {
-  Origin origin;                        // This server's identity in the timestamps of a run's start and end.
-  std::string request_store_id;         // RequestStore::id.
-  size_t requests_max = 10'000;         // Concurrent requests.
-  size_t callers_per_request_max = 64;  // Callers of one request.
+  Origin origin;                 // This server's identity in the timestamps of a run's start and end.
+  std::string request_store_id;  // RequestStore::id.
+  StoreKind store_kind = StoreKind::kMemory;
+  size_t requests_max = 10'000;                    // Concurrent requests.
+  size_t callers_per_request_max = 64;             // Callers of one request.
   uint64_t params_bytes_max = uint64_t{64} << 20;  // Total size of the params of all requests in progress.
-  size_t result_bytes_max = size_t{4} << 20;       // The store's limit, which caps that of each function.
+  size_t result_bytes_max = size_t{4} << 20;       // The store's limit on a result, and on stored params.
   uint64_t owner_poll_ms = 50;                     // First interval for polling a run on another server.
   uint64_t owner_poll_max_ms = 500;                // The interval doubles up to this limit.
   uint64_t store_retry_ms = 100;                   // Delay after an error of the store.
@@ -25,6 +32,13 @@ struct EngineOptions {
   uint64_t store_wait_ms = 5000;  // If the store fails for this long, callers get an error.
   // How long a queued call without callers keeps its place. Our clients retry within 2.5 s.
   uint64_t place_kept_ms = 3000;
+  // If the function of a detached call is missing or cannot start, the engine tries again after
+  // start_retry_ms. After start_wait_ms, the call fails.
+  uint64_t start_retry_ms = 1000;
+  uint64_t start_wait_ms = 60'000;
+  uint64_t reruns_max = 3;  // How often a detached call runs again after an interruption.
+  // The pause between two scans of a shared store for orphaned calls and for changes by other servers.
+  uint64_t scan_interval_ms = 500;
   SweeperOptions sweeper;
 };
 

@@ -93,6 +93,7 @@ TEST(EngineFleetTest, JoinsARunningCallEvenIfItsIdIsExpired) {
   ASSERT_TRUE(server.ReplyOf(second).ok()) << server.ReplyOf(second).status();
   EXPECT_EQ(server.ReplyOf(second)->outcome.result, "1");
   const CallerId third = server.Call(kId, "once");
+  server.Settle();
   EXPECT_EQ(ErrorReason(server.ReplyOf(third).status()), "REQUEST_ID_EXPIRED");
 }
 
@@ -260,7 +261,7 @@ TEST_F(EngineRecoveryTest, CountsOnlyOutcomesThatThisServerHasStored) {
   server_.Settle();
   table_.RemoveOwner("S");  // Its lease has expired, but it continues to run.
   EngineServer late(&table_, "T");
-  late.engine()->Look(1, kId, *late.now());
+  late.engine()->Look(1, {kId}, *late.now());
   late.Collect();
   late.Step();  // Finds the record.
   late.Step();  // Finds that its owner is gone, and will record an unknown outcome.

@@ -25,7 +25,7 @@ void Expirer::PageAnswered(const StoreAnswer& answer, const Times& now) {
   if (!answer.status.ok()) return sweeper_.PageFailed(now.steady_ms);
   Sweeper::Page page = sweeper_.TakePage(answer.records, now.steady_ms, now.wall_ms);
   for (StoreOperation& operation : page.operations) store_->Submit(std::move(operation), nullptr);
-  for (const StoredRecord& stored : page.running) EndIfStray(stored);
+  for (const StoredRecord& stored : page.running) EndIfStray(stored, now);
   for (const StoredRecord& stored : page.unfinished) ExpireIfOwnerIsDead(stored);
 }
 
@@ -33,11 +33,11 @@ void Expirer::PageAnswered(const StoreAnswer& answer, const Times& now) {
 // takeover times out, but takes effect later, after the engine has dropped the request. The record then names
 // a live owner that runs nothing, so other servers would wait for it forever. If the sweeper has merely read
 // an outdated version of the record, the compare-and-swap fails.
-void Expirer::EndIfStray(const StoredRecord& stored) {
+void Expirer::EndIfStray(const StoredRecord& stored, const Times& now) {
   if (store_->is_closing() || requests_.Find(stored.id) != nullptr) return;
   absl::StatusOr<Record> record = DecodeRecord(stored.value);
   if (!record.ok() || record->owner != owner_) return;
-  SetOutcome(StrayRecordOutcome(), store_->NextTimestamp(), &*record);
+  SetOutcome(StrayRecordOutcome(), store_->NextTimestamp(), now.wall_ms, &*record);
   store_->Submit(ReplaceRecord{stored.id, stored.revision, Encode(*record)}, nullptr);
 }
 

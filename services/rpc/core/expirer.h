@@ -31,7 +31,7 @@ class Expirer {
 
  private:
   void PageAnswered(const StoreAnswer& answer, const Times& now);
-  void EndIfStray(const StoredRecord& stored);
+  void EndIfStray(const StoredRecord& stored, const Times& now);
   void ExpireIfOwnerIsDead(const StoredRecord& stored);
 
   Sweeper sweeper_;

@@ -95,6 +95,8 @@ class RunSink {
  public:
   virtual ~RunSink() = default;
   virtual void Progressed(RunId run, Progress progress) = 0;
+  // Reports the end of the output so far.
+  virtual void Printed(RunId run, ProgramReport program) {}
   virtual void Finished(RunId run, RunResult result, ProgramReport program) = 0;
 };
 

@@ -1,7 +1,10 @@
 #include "services/rpc/core/lookups.h"
 
+#include <algorithm>
+#include <optional>
 #include <string>
 #include <utility>
+#include <variant>
 
 #include "absl/status/status.h"
 #include "services/common/error.h"
@@ -12,36 +15,67 @@
 namespace lamppost::rpc {
 namespace {
 
-CallInfo InfoOf(const Record& record) {
+CallInfo InfoOf(CallInfo::State state, const std::string& method) {
   CallInfo info;
-  info.state = record.state == Record::State::kDone ? CallInfo::State::kDone : CallInfo::State::kRunning;
-  info.method = record.method;
-  if (record.state == Record::State::kDone) info.outcome = record.outcome;
+  info.state = state;
+  info.method = method;
   return info;
 }
 
 }  // namespace
 
-void Lookups::Look(CallerId caller, const RequestId& id) {
-  const Request* const request = parts_.requests->Find(id);
-  if (request != nullptr &&
-      (request->phase == Request::Phase::kRunning || request->phase == Request::Phase::kStoring)) {
-    CallInfo info;
-    info.state = CallInfo::State::kRunning;  // Reported as running until the outcome is durable.
-    info.method = request->input.method;
-    info.progress = parts_.runs->ProgressOf(id);
-    return Reply(caller, std::move(info));
-  }
-  if (parts_.store->fails()) return Reply(caller, StoreUnavailable());
+void Lookups::Look(CallerId caller, LookInput input, const Times& now) {
   if (lookups_.size() >= parts_.options->requests_max) {
-    return Reply(caller, Overloaded("too many GetCall requests are in progress"));
+    return Reply(caller, Overloaded("too many GetCall and CancelCall requests are in progress"));
   }
-  lookups_.emplace(caller, id);
-  Read(caller);
+  const uint64_t until_ms = now.steady_ms + std::min(input.wait_ms, kNeverMs - now.steady_ms);
+  lookups_.emplace(caller, Lookup{std::move(input), until_ms});
+  Begin(caller, now);
+}
+
+bool Lookups::Leave(CallerId caller) {
+  const auto left = lookups_.extract(caller);
+  if (left.empty()) return false;
+  sleeping_.erase({left.mapped().input.id, caller});
+  timers_.Clear(caller);
+  return true;
+}
+
+void Lookups::Wake(const RequestId& id) {
+  for (auto it = sleeping_.lower_bound({id, 0}); it != sleeping_.end() && it->first == id; ++it) {
+    timers_.Set(it->second, 0);
+  }
+}
+
+void Lookups::StopWaiting() {
+  may_wait_ = false;
+  for (const auto& [id, caller] : sleeping_) timers_.Set(caller, 0);
+}
+
+void Lookups::Tick(const Times& now) {
+  while (const std::optional<CallerId> caller = timers_.TakeDue(now.steady_ms)) {
+    sleeping_.erase({lookups_.at(*caller).input.id, *caller});
+    Begin(*caller, now);
+  }
+}
+
+void Lookups::Begin(CallerId caller, const Times& now) {
+  const LookInput& input = lookups_.at(caller).input;
+  const Request* const request = parts_.requests->Find(input.id);
+  if (input.action == LookInput::Action::kRead && request != nullptr &&
+      (request->phase == Request::Phase::kRunning || request->phase == Request::Phase::kStoring)) {
+    if (!Authorize(caller, request->input.method)) return;
+    // Reported as running until the outcome is durable.
+    CallInfo info = InfoOf(CallInfo::State::kRunning, request->input.method);
+    info.progress = parts_.runs->ProgressOf(input.id);
+    info.output_so_far = parts_.runs->OutputOf(input.id);
+    return ReplyOrWait(caller, std::move(info), now);
+  }
+  parts_.store->fails() ? Reply(caller, StoreUnavailable()) : Read(caller);
 }
 
 void Lookups::Read(CallerId caller) {
-  parts_.store->Submit(GetRecord{lookups_.at(caller)},
+  parts_.store->Submit(GetRecord{lookups_.at(caller).input.id},
                        [this, caller](const StoreAnswer& answer, const Times& now) {
                          if (Accept(caller, answer)) Examine(caller, answer, now);
                        });
@@ -50,66 +84,137 @@ void Lookups::Read(CallerId caller) {
 // Returns true if the lookup can continue with this answer. Otherwise it has ended, or starts again.
 bool Lookups::Accept(CallerId caller, const StoreAnswer& answer) {
   if (!lookups_.contains(caller)) return false;
-  if (!answer.status.ok()) {
-    Reply(caller, absl::IsDataLoss(answer.status) ? answer.status : parts_.store->Refusal());
-    return false;
+  if (answer.status.ok() && parts_.store->Observe(answer)) return true;
+  const absl::Status refusal = parts_.store->Refusal();
+  if (absl::IsDataLoss(answer.status)) {
+    Reply(caller, answer.status);
+  } else if (refusal.ok()) {
+    Read(caller);  // The clock has needed more counters.
+  } else {
+    Reply(caller, lookups_.at(caller).may_have_cancelled ? CancellationNotConfirmed(refusal) : refusal);
   }
-  if (parts_.store->Observe(answer)) return true;
-  parts_.store->room().ok() ? Read(caller) : Reply(caller, parts_.store->room());
   return false;
+}
+
+// Returns false if the lookup has ended, because the caller has no right to it.
+bool Lookups::Authorize(CallerId caller, absl::string_view method) {
+  const LookInput& input = lookups_.at(caller).input;
+  const absl::Status status = input.authorize ? input.authorize(method) : absl::OkStatus();
+  if (!status.ok()) Reply(caller, status);
+  return status.ok();
 }
 
 // Continues with the record that a read, or the conflict of a write, has returned.
 void Lookups::Examine(CallerId caller, const StoreAnswer& answer, const Times& now) {
-  if (!answer.record) return ExplainMissingRecord(caller, answer, now);
-  const absl::StatusOr<Record> record = DecodeRecord(answer.record->value);
+  if (!answer.record) return ExamineMissing(caller, answer, now);
+  absl::StatusOr<Record> record = DecodeRecord(answer.record->value);
   if (!record.ok()) return Reply(caller, record.status());
   if (record->state == Record::State::kExpired) {
     return Reply(caller, RequestIdExpired("its record has been deleted"));
   }
-  if (record->state == Record::State::kDone) return Reply(caller, InfoOf(*record));
-  parts_.store->Submit(FindOwner{record->owner},
-                       [this, caller, record = *record, revision = answer.record->revision](
-                           const StoreAnswer& found, const Times&) {
-                         if (Accept(caller, found))
-                           OwnerChecked(caller, record, revision, found.owner_is_alive);
-                       });
+  if (!Authorize(caller, record->method)) return;
+  if (lookups_.at(caller).input.action == LookInput::Action::kCancel) {
+    if (record->state != Record::State::kDone && !record->is_cancelled) {
+      return Cancel(caller, *std::move(record), answer.record->revision, now);
+    }
+    on_record_(*answer.record, now);  // The answer to an earlier cancellation may have been lost.
+  }
+  if (record->state == Record::State::kRunning) return CheckOwner(caller, *record, answer.record->revision);
+  const bool is_done = record->state == Record::State::kDone;
+  CallInfo info = InfoOf(is_done ? CallInfo::State::kDone : CallInfo::State::kQueued, record->method);
+  if (is_done) info.outcome = std::move(record->outcome);
+  ReplyOrWait(caller, std::move(info), now);
 }
 
-void Lookups::ExplainMissingRecord(CallerId caller, const StoreAnswer& answer, const Times& now) {
-  const RequestId& id = lookups_.at(caller);
-  if (const Request* const request = parts_.requests->Find(id);
-      request != nullptr && request->phase != Request::Phase::kVacant) {
-    CallInfo info;
-    info.method = request->input.method;
-    return Reply(caller, std::move(info));
+// A call that is not detached has no record while it is queued, so only its own server knows it.
+void Lookups::ExamineMissing(CallerId caller, const StoreAnswer& answer, const Times& now) {
+  const LookInput& input = lookups_.at(caller).input;
+  const bool cancels = input.action == LookInput::Action::kCancel;
+  const bool has_expired = answer.verdict == StoreAnswer::Verdict::kExpired;
+  const Request* const request = parts_.requests->Find(input.id);
+  // A vacant place is cancelled, too, because its caller may be between two attempts.
+  if (request != nullptr && request->rejection.ok() &&
+      (cancels ? !has_expired : request->phase != Request::Phase::kVacant)) {
+    if (!Authorize(caller, request->input.method)) return;
+    if (!cancels) return ReplyOrWait(caller, InfoOf(CallInfo::State::kQueued, request->input.method), now);
+    Record record;
+    record.method = request->input.method;
+    record.fingerprint = request->fingerprint;
+    record.first_seen_ms = now.wall_ms;
+    record.started = parts_.store->NextTimestamp();
+    SetOutcome(CancelledBeforeStart(), parts_.store->NextTimestamp(), now.wall_ms, &record);
+    return Write(caller, CreateRecord{input.id, Encode(record)}, record);
   }
-  if (answer.verdict == StoreAnswer::Verdict::kExpired || parts_.sweeper->IsTooOld(id, now.wall_ms)) {
+  if (has_expired || parts_.expirer->sweeper().IsTooOld(input.id, now.wall_ms)) {
     return Reply(caller, RequestIdExpired("it is older than the retention time"));
   }
   Reply(caller, MakeError(absl::StatusCode::kNotFound, reasons::kRequestIdUnknown,
                           "the server has no record of this request id"));
 }
 
-void Lookups::OwnerChecked(CallerId caller, Record record, uint64_t revision, bool is_alive) {
-  if (is_alive || record.repeat == Repeat::kIdempotent) {
-    CallInfo info = InfoOf(record);
-    if (!is_alive) info.state = CallInfo::State::kInterrupted;
-    return Reply(caller, std::move(info));
+void Lookups::Cancel(CallerId caller, Record record, uint64_t revision, const Times& now) {
+  if (record.state == Record::State::kQueued) {
+    SetOutcome(record.MayHaveRun() ? CancelledAfterInterruption() : CancelledBeforeStart(),
+               parts_.store->NextTimestamp(), now.wall_ms, &record);
+  } else {
+    record.is_cancelled = true;
+    record.repeat =
+        Repeat::kOnce;  // Also keeps version 1.0.0, which ignores the mark, from repeating the run.
+    if (record.detached) record.detached->params.clear();
   }
-  SetOutcome(ServerCrashed(), parts_.store->NextTimestamp(), &record);
-  parts_.store->Submit(ReplaceRecord{lookups_.at(caller), revision, Encode(record), record.owner},
-                       [this, caller, record](const StoreAnswer& answer, const Times& now) {
-                         const bool is_stored =
-                             answer.status.ok() && answer.verdict == StoreAnswer::Verdict::kDone;
-                         if (is_stored) parts_.counts->Ended(record.method, record.outcome);
-                         if (!Accept(caller, answer)) return;
-                         is_stored ? Reply(caller, InfoOf(record)) : Examine(caller, answer, now);
-                       });
+  Write(caller, ReplaceRecord{lookups_.at(caller).input.id, revision, Encode(record)}, record);
+}
+
+void Lookups::CheckOwner(CallerId caller, const Record& running, uint64_t revision) {
+  parts_.store->Submit(FindOwner{running.owner}, [this, caller, record = running, revision](
+                                                     const StoreAnswer& answer, const Times& now) mutable {
+    if (!Accept(caller, answer)) return;
+    if (answer.owner_is_alive || record.repeat == Repeat::kIdempotent) {
+      const auto state = answer.owner_is_alive ? CallInfo::State::kRunning : CallInfo::State::kInterrupted;
+      return ReplyOrWait(caller, InfoOf(state, record.method), now);
+    }
+    SetOutcome(OutcomeAfterCrash(record), parts_.store->NextTimestamp(), now.wall_ms, &record);
+    Write(caller, ReplaceRecord{lookups_.at(caller).input.id, revision, Encode(record), record.owner},
+          record);
+  });
+}
+
+// Writes the record, and then examines whichever record the store has.
+void Lookups::Write(CallerId caller, StoreOperation operation, const Record& record) {
+  Lookup& lookup = lookups_.at(caller);
+  lookup.may_have_cancelled = lookup.input.action == LookInput::Action::kCancel;
+  const bool creates = std::holds_alternative<CreateRecord>(operation);
+  parts_.store->Submit(std::move(operation), [this, caller, creates, record, id = lookup.input.id](
+                                                 StoreAnswer answer, const Times& now) {
+    if (answer.status.ok() && answer.verdict == StoreAnswer::Verdict::kDone) {
+      if (creates) parts_.expirer->CountCreated();
+      if (record.state == Record::State::kDone) parts_.counts->Ended(record.method, record.outcome);
+      answer.record = StoredRecord{id, Encode(record), answer.revision};
+      on_record_(*answer.record, now);
+    }
+    if (Accept(caller, answer)) Examine(caller, answer, now);
+  });
+}
+
+// While this server is responsible for the call, the end of its request wakes the lookup. Otherwise the
+// lookup polls the store.
+void Lookups::ReplyOrWait(CallerId caller, CallInfo info, const Times& now) {
+  Lookup& lookup = lookups_.at(caller);
+  if (info.outcome || !may_wait_ || now.steady_ms >= lookup.until_ms) return Reply(caller, std::move(info));
+  const Request* const request = parts_.requests->Find(lookup.input.id);
+  if (request != nullptr && request->IsDetached()) return Sleep(caller, lookup.until_ms);
+  lookup.poll_ms =
+      std::clamp(lookup.poll_ms * 2, parts_.options->owner_poll_ms, parts_.options->owner_poll_max_ms);
+  Sleep(caller, std::min(lookup.until_ms, now.steady_ms + lookup.poll_ms));
+}
+
+void Lookups::Sleep(CallerId caller, uint64_t until_ms) {
+  sleeping_.emplace(lookups_.at(caller).input.id, caller);
+  timers_.Set(caller, until_ms);
 }
 
 void Lookups::Reply(CallerId caller, absl::StatusOr<CallInfo> reply) {
-  lookups_.erase(caller);
+  Leave(caller);
   parts_.output->look_replies.push_back({caller, std::move(reply)});
 }
 

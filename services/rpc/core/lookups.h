@@ -1,16 +1,31 @@
-// Answers questions about a request id (GetCall). A lookup reads the record. If the record has no outcome,
-// the lookup checks its owner. If the owner is dead and the run may not be repeated, it stores "unknown".
+// Handles the requests that name only a request id: GetCall and CancelCall.
+//
+// A lookup reads the record. If the record has no outcome, the lookup checks its owner. If the owner is dead
+// and the run may not be repeated, it stores the outcome. A lookup that waits repeats these steps.
+//
+// A cancellation changes only the record, by compare-and-swap, so it works in the same way on every server:
+//
+// | the record                       | becomes                                                      |
+// | is missing, but the call is here | the outcome CANCELLED_BEFORE_START                           |
+// | is queued                        | that outcome, or CANCELLED if an earlier run was interrupted |
+// | is running                       | marked as cancelled; its owner kills the run                 |
+// | has an outcome                   | nothing else                                                 |
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_LOOKUPS_H_
 #define LAMPPOST_SERVICES_RPC_CORE_LOOKUPS_H_
 
 #include <cstdint>
+#include <functional>
 #include <map>
+#include <set>
+#include <utility>
 
 #include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
 #include "services/rpc/core/engine_counts.h"
 #include "services/rpc/core/engine_options.h"
+#include "services/rpc/core/expirer.h"
 #include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
 #include "services/rpc/core/request_id.h"
@@ -18,7 +33,7 @@
 #include "services/rpc/core/requests.h"
 #include "services/rpc/core/runs.h"
 #include "services/rpc/core/store_link.h"
-#include "services/rpc/core/sweeper.h"
+#include "services/rpc/core/timers.h"
 
 namespace lamppost::rpc {
 
@@ -30,28 +45,55 @@ class Lookups {
     StoreLink* store;
     const Requests* requests;
     const Runs* runs;
-    const Sweeper* sweeper;
+    Expirer* expirer;
     EngineCounts* counts;
     EngineOutput* output;
   };
+  // Receives each record that a lookup has written, or has found while it cancels.
+  using OnRecord = std::function<void(const StoredRecord&, const Times&)>;
 
-  explicit Lookups(Parts parts) : parts_(parts) {}
+  Lookups(Parts parts, OnRecord on_record) : parts_(parts), on_record_(std::move(on_record)) {}
 
   // As Engine::Look.
-  void Look(CallerId caller, const RequestId& id);
+  void Look(CallerId caller, LookInput input, const Times& now);
   // Ends the caller's lookup without a reply. Returns false if the caller has none.
-  bool Leave(CallerId caller) { return lookups_.erase(caller) > 0; }
+  bool Leave(CallerId caller);
+  // Makes the lookups that wait for this id look again at the next tick.
+  void Wake(const RequestId& id);
+  // Makes all lookups reply with the present state, for a shutdown.
+  void StopWaiting();
+
+  void Tick(const Times& now);
+  uint64_t NextTickMs() const { return timers_.NextMs(); }
+  bool IsIdle() const { return lookups_.empty(); }
 
  private:
+  struct Lookup {
+    LookInput input;
+    uint64_t until_ms = 0;  // When the wait ends.
+    uint64_t poll_ms = 0;
+    bool may_have_cancelled = false;  // It has submitted the write of a cancellation.
+  };
+
+  void Begin(CallerId caller, const Times& now);
   void Read(CallerId caller);
   bool Accept(CallerId caller, const StoreAnswer& answer);
+  bool Authorize(CallerId caller, absl::string_view method);
   void Examine(CallerId caller, const StoreAnswer& answer, const Times& now);
-  void ExplainMissingRecord(CallerId caller, const StoreAnswer& answer, const Times& now);
-  void OwnerChecked(CallerId caller, Record record, uint64_t revision, bool is_alive);
+  void ExamineMissing(CallerId caller, const StoreAnswer& answer, const Times& now);
+  void Cancel(CallerId caller, Record record, uint64_t revision, const Times& now);
+  void CheckOwner(CallerId caller, const Record& record, uint64_t revision);
+  void Write(CallerId caller, StoreOperation operation, const Record& record);
+  void ReplyOrWait(CallerId caller, CallInfo info, const Times& now);
+  void Sleep(CallerId caller, uint64_t until_ms);
   void Reply(CallerId caller, absl::StatusOr<CallInfo> reply);
 
   const Parts parts_;
-  std::map<CallerId, RequestId> lookups_;
+  const OnRecord on_record_;
+  std::map<CallerId, Lookup> lookups_;
+  std::set<std::pair<RequestId, CallerId>> sleeping_;  // The lookups that have a timer.
+  Timers<CallerId> timers_;
+  bool may_wait_ = true;
 };
 
 }  // namespace lamppost::rpc

@@ -3,11 +3,13 @@
 #define LAMPPOST_SERVICES_RPC_CORE_MESSAGES_H_
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/core/record.h"
@@ -26,6 +28,11 @@ struct Times {
 // Identifies one waiting RPC. The driver chooses a new id for each.
 using CallerId = uint64_t;
 
+enum class CallMode {
+  kAttached,  // Call: the caller waits for the outcome.
+  kDetached,  // StartCall: the caller waits only until the call is durable.
+};
+
 struct CallInput {
   RequestId id;
   std::string method;
@@ -33,13 +40,21 @@ struct CallInput {
   std::string id_text;  // CanonicalRequestId, for the function.
   // The RequestStore::id that the caller expects; empty: any.
   std::string request_store_id = {};
+  CallMode mode = CallMode::kAttached;
 };
 
 enum class Replay { kFirst, kReplayed };
 
-struct CallReply {
-  Outcome outcome;
-  Replay replay = Replay::kFirst;
+// The input of Engine::Look.
+struct LookInput {
+  enum class Action { kRead, kCancel };
+
+  RequestId id;
+  Action action = Action::kRead;
+  uint64_t wait_ms = 0;  // How long to wait for the outcome.
+  // Returns an error if the caller has no right to the action for this function. Null: the caller has all
+  // rights.
+  std::function<absl::Status(absl::string_view method)> authorize = nullptr;
 };
 
 // The result of Engine::Look.
@@ -49,7 +64,15 @@ struct CallInfo {
   State state = State::kQueued;
   std::string method;
   std::optional<Outcome> outcome;
+  // These two are set only while the function runs on this server.
   std::optional<Progress> progress;
+  ProgramReport output_so_far;
+};
+
+struct CallReply {
+  Outcome outcome;  // For kDone.
+  Replay replay = Replay::kFirst;
+  CallInfo::State state = CallInfo::State::kDone;  // Only CallMode::kDetached gets other states.
 };
 
 // The end of a run, for the server's log. Contains nothing of the params, the result or the output.

@@ -27,7 +27,7 @@ namespace {
 
 // Far larger than any outcome.
 constexpr size_t kRecordBytesMax = size_t{64} << 20;
-// Ends the first line (see HeadOf) of a record that has an outcome.
+// Ends the first line (see HeadOf) of a record that has an outcome or params.
 constexpr char kHeadEnd[] = ",\n";
 
 // [counter, node id, incarnation]. The incarnation is text, because it exceeds the exact integers of many
@@ -152,6 +152,25 @@ Outcome ReadOutcome(const Json& json, Reader* reader) {
 
 enum class Extent { kHead, kWhole };
 
+// Version 1.0.0 knows only "running" and "done". It treats the two states of a detached call as corrupt, and
+// so neither runs the call nor stores an outcome for it.
+const char* StateName(const Record& record) {
+  if (record.state == Record::State::kDone) return "done";
+  if (record.state == Record::State::kQueued) return "queued";
+  return record.detached ? "started" : "running";
+}
+
+Detachment ReadDetachment(const Json& json, Extent extent, Reader* reader) {
+  Detachment detached;
+  const Json* const members = reader->Find(json, "detached");
+  if (members == nullptr) return detached;
+  detached.id_text = reader->Text(*members, "request_id");
+  detached.place = reader->Number(*members, "place");
+  if (members->contains("adopted_from")) detached.adopted_from = reader->Text(*members, "adopted_from");
+  if (extent == Extent::kWhole && json.contains("params")) detached.params = reader->Text(json, "params");
+  return detached;
+}
+
 Record ReadRecord(const Json& json, Extent extent, Reader* reader) {
   Record record;
   if (!reader->Expect(json.is_object())) return record;
@@ -161,8 +180,10 @@ Record ReadRecord(const Json& json, Extent extent, Reader* reader) {
     record.state = Record::State::kExpired;
     return record;
   }
-  reader->Expect(state == "running" || state == "done");
-  record.state = state == "done" ? Record::State::kDone : Record::State::kRunning;
+  if (state == "done") record.state = Record::State::kDone;
+  if (state == "queued") record.state = Record::State::kQueued;
+  if (state == "queued" || state == "started") record.detached = ReadDetachment(json, extent, reader);
+  reader->Expect(state == StateName(record));
   record.method = reader->Text(json, "method");
   record.fingerprint = reader->Text(json, "fingerprint");
   record.owner = reader->Text(json, "owner");
@@ -171,6 +192,9 @@ Record ReadRecord(const Json& json, Extent extent, Reader* reader) {
     record.repeat = Repeat::kIdempotent;
   }
   record.started = reader->Time(json, "started");
+  if (json.contains("interruptions")) record.interruptions = reader->Number(json, "interruptions");
+  if (json.contains("is_cancelled")) record.is_cancelled = reader->Expect(json["is_cancelled"] == true);
+  if (json.contains("ended_ms")) record.ended_ms = reader->Number(json, "ended_ms");
   if (record.state == Record::State::kDone && extent == Extent::kWhole) {
     if (const Json* const outcome = reader->Find(json, "outcome"))
       record.outcome = ReadOutcome(*outcome, reader);
@@ -192,6 +216,12 @@ std::string Dump(const Json& json) {
   return json.dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
+std::string WithSecondLine(const Json& head, absl::string_view name, const Json& value) {
+  std::string text = Dump(head);
+  text.pop_back();  // The closing brace.
+  return absl::StrCat(text, kHeadEnd, "\"", name, "\":", Dump(value), "}");
+}
+
 auto Members(const Outcome& o) {
   return std::tie(o.kind, o.result, o.error.reason, o.error.message, o.error.exit_code, o.error.signal,
                   o.program, o.started, o.finished, o.elapsed_ms);
@@ -203,10 +233,13 @@ bool operator==(const Outcome& a, const Outcome& b) {
   return Members(a) == Members(b);
 }
 
-void SetOutcome(Outcome outcome, const Timestamp& finished, Record* record) {
-  LAMPPOST_CHECK(record->state == Record::State::kRunning, "an outcome is final");
+void SetOutcome(Outcome outcome, const Timestamp& finished, uint64_t wall_ms, Record* record) {
+  LAMPPOST_CHECK(record->state == Record::State::kQueued || record->state == Record::State::kRunning,
+                 "an outcome is final");
   outcome.started = record->started;
   outcome.finished = finished;
+  if (std::exchange(record->detached, std::nullopt)) record->ended_ms = wall_ms;
+  record->is_cancelled = false;
   record->state = Record::State::kDone;
   record->outcome = std::move(outcome);
 }
@@ -226,17 +259,24 @@ std::string Encode(const Record& record) {
     json["state"] = "expired";
     return json.dump();
   }
-  json["state"] = record.state == Record::State::kDone ? "done" : "running";
+  json["state"] = StateName(record);
   json["method"] = record.method;
   json["fingerprint"] = record.fingerprint;
   json["owner"] = record.owner;
   json["run"] = record.run;
   if (record.repeat == Repeat::kIdempotent) json["idempotent"] = true;
   json["started"] = ToJson(record.started);
-  std::string text = Dump(json);
-  if (record.state != Record::State::kDone) return text;
-  text.pop_back();  // The closing brace.
-  return absl::StrCat(text, kHeadEnd, "\"outcome\":", Dump(ToJson(record.outcome)), "}");
+  if (record.interruptions > 0) json["interruptions"] = record.interruptions;
+  if (record.is_cancelled) json["is_cancelled"] = true;
+  if (record.ended_ms != 0) json["ended_ms"] = record.ended_ms;
+  if (record.state == Record::State::kDone) return WithSecondLine(json, "outcome", ToJson(record.outcome));
+  if (!record.detached) return Dump(json);
+  // The members are sorted by name, and IsDetached needs this one to be the first.
+  const Detachment& detached = *record.detached;
+  json["detached"] = {{"request_id", detached.id_text}, {"place", detached.place}};
+  if (!detached.adopted_from.empty()) json["detached"]["adopted_from"] = detached.adopted_from;
+  // As text, so that the record does not add to the depth of the params.
+  return detached.params.empty() ? Dump(json) : WithSecondLine(json, "params", Json(detached.params));
 }
 
 absl::StatusOr<Record> DecodeRecord(absl::string_view text) {

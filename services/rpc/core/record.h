@@ -5,6 +5,7 @@
 #define LAMPPOST_SERVICES_RPC_CORE_RECORD_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -29,8 +30,17 @@ struct Outcome {
 
 bool operator==(const Outcome& a, const Outcome& b);
 
+// What a server needs to run a detached call without its caller.
+struct Detachment {
+  std::string id_text;       // CallInput::id_text.
+  uint64_t place = 0;        // CallQueue::Place.
+  std::string adopted_from;  // The previous owner, if the present owner has adopted the call.
+  std::string params;        // A CanonicalText. Empty once no further run can need it.
+};
+
 struct Record {
   enum class State {
+    kQueued,   // A detached call that waits for a slot.
     kRunning,  // Recorded before the start. No outcome yet.
     kDone,     // The run has ended, and the record has its outcome.
     kExpired,  // The id was used and has expired; nothing else is kept.
@@ -41,14 +51,22 @@ struct Record {
   std::string fingerprint;        // A hash of method and params; see Fingerprint.
   std::string owner;              // The server process that runs the call (RequestStore::owner).
   uint64_t run = 0;               // The number of the run in that process.
-  Repeat repeat = Repeat::kOnce;  // As declared when the run began.
+  Repeat repeat = Repeat::kOnce;  // As declared when the run began; kOnce after a cancellation.
   uint64_t first_seen_ms = 0;     // Unix time by the clock of the accepting server.
   Timestamp started;
+  uint64_t interruptions = 0;  // Earlier runs of the call, which a crash or a shutdown has interrupted.
+  bool is_cancelled = false;   // For kRunning: the owner must kill the run.
+  std::optional<Detachment> detached;  // Set for a detached call until it has an outcome.
+  uint64_t ended_ms =
+      0;            // For a detached call with an outcome: the Unix time from which its retention counts.
   Outcome outcome;  // For kDone.
+
+  // False if the program has certainly never started.
+  bool MayHaveRun() const { return state != State::kQueued || interruptions > 0; }
 };
 
 // Makes the outcome final, and sets its timestamps. REQUIRES: the record has no outcome.
-void SetOutcome(Outcome outcome, const Timestamp& finished, Record* record);
+void SetOutcome(Outcome outcome, const Timestamp& finished, uint64_t wall_ms, Record* record);
 
 // True if both are versions of the record of one run.
 inline bool IsSameRun(const Record& a, const Record& b) {
@@ -58,11 +76,12 @@ inline bool IsSameRun(const Record& a, const Record& b) {
 // Returns the SHA-256 of method and params in hexadecimal. `params` is a CanonicalText.
 std::string Fingerprint(absl::string_view method, absl::string_view params);
 
-// Encodes as JSON, so that people can read the store. The outcome is on a second line.
+// Encodes as JSON, so that people can read the store. The outcome, or the params of a detached call, are on a
+// second line.
 std::string Encode(const Record& record);
 // Parses the output of Encode. Fails with DATA_LOSS (DATA_CORRUPT) for any other text.
 absl::StatusOr<Record> DecodeRecord(absl::string_view text);
-// As DecodeRecord, but needs only HeadOf(text), and leaves the outcome empty.
+// As DecodeRecord, but needs only HeadOf(text), and leaves the outcome and the params empty.
 absl::StatusOr<Record> DecodeHead(absl::string_view head);
 
 }  // namespace lamppost::rpc

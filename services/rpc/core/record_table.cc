@@ -73,6 +73,7 @@ void RecordTable::Do(const ScanRecords& scan, StoreAnswer* answer) {
   auto next = scan.after ? records_.upper_bound(*scan.after) : records_.begin();
   for (; next != records_.end() && answer->records.size() < scan.records_max; ++next) {
     const StoredRecord& stored = next->second;
+    if (scan.scope == ScanRecords::Scope::kDetached && !IsDetached(stored.value)) continue;
     answer->records.push_back({stored.id, std::string(HeadOf(stored.value)), stored.revision});
   }
 }

@@ -36,6 +36,11 @@ void Records::Forget(const RequestId& id) {
   entries_.erase(id);
 }
 
+bool Records::IsBusy(const RequestId& id) const {
+  const auto it = entries_.find(id);
+  return it != entries_.end() && it->second.operation.has_value();
+}
+
 bool Records::HasFailedCreation(const RequestId& id) const {
   const auto it = entries_.find(id);
   return it != entries_.end() && it->second.has_failed_creation;

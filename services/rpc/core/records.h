@@ -50,6 +50,7 @@ class Records {
   // As Cancel, for a request that has ended.
   void Forget(const RequestId& id);
 
+  bool IsBusy(const RequestId& id) const;
   // True if an attempt to create the request's record has failed, and so may still take effect later.
   bool HasFailedCreation(const RequestId& id) const;
 

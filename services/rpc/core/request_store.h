@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/strings/match.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -38,6 +39,12 @@ inline bool IsStoreId(const std::string& text) {
 inline absl::string_view HeadOf(absl::string_view value) {
   const size_t end = value.find('\n');
   return end == absl::string_view::npos ? value : value.substr(0, end + 1);
+}
+
+// True if the value, or its head, is the record of an unfinished detached call. A store keeps an index of
+// these records, so that a server finds them without scanning all others.
+inline bool IsDetached(absl::string_view value) {
+  return absl::StartsWith(value, R"({"detached":)");
 }
 
 // A record with its revision, a number above 0 that rises with every change of any record in the store.
@@ -83,8 +90,11 @@ struct ExpireRecords {
 // Lists records in the order of their ids, starting after `after`. Returns kDone with `records`, whose values
 // are only the heads (see HeadOf). Only the last page has fewer than records_max records.
 struct ScanRecords {
+  enum class Scope { kAll, kDetached };  // See IsDetached.
+
   std::optional<RequestId> after;
   size_t records_max = 100;
+  Scope scope = Scope::kAll;
 };
 
 // Reports whether a server process is alive. Returns kDone with owner_is_alive. A shared store treats a

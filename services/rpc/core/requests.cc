@@ -25,7 +25,7 @@ const Request* Requests::Find(const RequestId& id) const {
 }
 
 void Requests::Erase(Request* request) {
-  LAMPPOST_CHECK(request->callers.empty(), "each caller must get a reply");
+  LAMPPOST_CHECK(!request->HasCallers(), "each caller must get a reply");
   params_bytes_ -= request->params_bytes;
   requests_.erase(RequestId(request->id()));
 }
@@ -36,16 +36,17 @@ std::vector<RequestId> Requests::Ids() const {
   return ids;
 }
 
-void Requests::AddCaller(Request* request, CallerId caller) {
+void Requests::AddCaller(Request* request, CallerId caller, CallMode mode) {
   const bool is_new = callers_.emplace(caller, request).second;
   LAMPPOST_CHECK(is_new, "a caller waits for one request at a time");
-  request->callers.push_back(caller);
+  (mode == CallMode::kDetached ? request->starters : request->callers).push_back(caller);
 }
 
 Request* Requests::RemoveCaller(CallerId caller) {
   const auto left = callers_.extract(caller);
   if (left.empty()) return nullptr;
   std::erase(left.mapped()->callers, caller);
+  std::erase(left.mapped()->starters, caller);
   return left.mapped();
 }
 
@@ -53,6 +54,7 @@ void Requests::ReplyWithOutcome(Request* request) {
   LAMPPOST_CHECK(request->record.state == Record::State::kDone, "a reply needs an outcome");
   const Outcome& outcome = request->record.outcome;
   log_.Finished(request->log_number, outcome);
+  for (const CallerId starter : std::exchange(request->starters, {})) request->callers.push_back(starter);
   for (const CallerId caller : std::exchange(request->callers, {})) {
     const Replay replay = caller == request->first_caller ? Replay::kFirst : Replay::kReplayed;
     if (replay == Replay::kReplayed) ++counts_->replayed;
@@ -67,9 +69,23 @@ void Requests::Abort(Request* request, const absl::Status& status) {
 }
 
 void Requests::ReplyWithError(Request* request, const absl::Status& status) {
+  ReplyToStarters(request, status);
   for (const CallerId caller : std::exchange(request->callers, {})) {
     callers_.erase(caller);
     Refuse(caller, status);
+  }
+}
+
+void Requests::ReplyToStarters(Request* request, const absl::StatusOr<CallInfo::State>& state) {
+  for (const CallerId starter : std::exchange(request->starters, {})) {
+    callers_.erase(starter);
+    if (!state.ok()) {
+      Refuse(starter, state.status());
+      continue;
+    }
+    const Replay replay = starter == request->first_caller ? Replay::kFirst : Replay::kReplayed;
+    if (replay == Replay::kReplayed) ++counts_->replayed;
+    output_->replies.push_back({starter, CallReply{Outcome(), replay, *state}});
   }
 }
 

@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -27,12 +28,14 @@ namespace lamppost::rpc {
 // The engine's state for one request id.
 struct Request {
   enum class Phase {
-    kLooking,           // Reading the record, because the call has no slot yet or may not start a run.
-    kWaiting,           // Waiting for a concurrency slot.
-    kRecording,         // Has a slot. The record is being stored.
-    kRunning,           // Has a slot.
-    kStoring,           // The outcome is being stored.
-    kRunningElsewhere,  // Another server owns the run. The engine polls the record and its owner.
+    kLooking,    // Reading the record, because the call has no slot yet or may not start a run.
+    kQueueing,   // In the queue. The record of a queued detached call is being stored.
+    kWaiting,    // Waiting for a concurrency slot.
+    kPostponed,  // A detached call whose function cannot start. It holds up the queue until its next try.
+    kRecording,  // Has a slot. The record is being stored.
+    kRunning,    // Has a slot.
+    kStoring,    // The outcome is being stored.
+    kRunningElsewhere,  // Another server owns the call. The engine polls the record and its owner.
     kReturning,         // The run has not started. The record is being deleted, and then read again.
     kVacant,            // Has no callers. Only keeps its place in the queue for a retry.
   };
@@ -44,18 +47,27 @@ struct Request {
   CallQueue::Ticket ticket;
   Registry::FunctionPtr function;  // Null if there is no such function.
   absl::Status rejection;          // If not OK, the call may not start a run, and gets this error instead.
+  bool is_too_old = false;         // The rejection also applies to a record, unless it is of a detached call.
 
   Phase phase = Phase::kLooking;
-  std::vector<CallerId> callers;
-  CallerId first_caller = 0;  // The caller that caused the run; 0: none.
-  absl::Status refusal;       // The store error with which callers were told that nothing has run, or OK.
-  absl::Status not_started;   // kReturning: the reply once the record is gone.
+  bool has_slot = false;
+  std::vector<CallerId> callers;   // They wait for the outcome.
+  std::vector<CallerId> starters;  // They wait until the call is durably detached.
+  CallerId first_caller = 0;       // The caller that caused the run; 0: none.
+  absl::Status refusal;      // The store error with which callers were told that nothing has run, or OK.
+  absl::Status not_started;  // kReturning: the reply once the record is gone.
 
-  Record record;                // As stored, or as being stored.
-  uint64_t revision = 0;        // The revision of the stored record, or 0 if there is none.
-  bool has_taken_over = false;  // This server took the record over from a dead owner.
+  Record record;          // As stored, or as being stored.
+  uint64_t revision = 0;  // The revision of the stored record, or 0 if there is none.
+  // For a detached call: since when its function has been unable to start, on the steady clock.
+  std::optional<uint64_t> unstartable_since_ms;
 
   const RequestId& id() const { return input.id; }
+  bool HasCallers() const { return !callers.empty() || !starters.empty(); }
+  // True if this server is responsible for the call as a detached one.
+  bool IsDetached() const { return record.detached && phase != Phase::kRunningElsewhere; }
+  // True if the request waits for a slot, and has no store operation.
+  bool IsWaiting() const { return phase == Phase::kWaiting || phase == Phase::kPostponed; }
 };
 
 class Requests {
@@ -76,7 +88,7 @@ class Requests {
   uint64_t params_bytes() const { return params_bytes_; }
 
   // Makes the caller wait for the request. REQUIRES: the caller waits for no other request.
-  void AddCaller(Request* request, CallerId caller);
+  void AddCaller(Request* request, CallerId caller, CallMode mode);
   // Removes the caller without a reply, and returns its request. Returns null for an unknown caller.
   Request* RemoveCaller(CallerId caller);
 
@@ -84,6 +96,8 @@ class Requests {
   void ReplyWithOutcome(Request* request);
   void Abort(Request* request, const absl::Status& status);
   void ReplyWithError(Request* request, const absl::Status& status);
+  // Replies only to the starters, with a state other than kDone or with an error.
+  void ReplyToStarters(Request* request, const absl::StatusOr<CallInfo::State>& state);
   // Replies to a caller that waits for no request.
   void Refuse(CallerId caller, const absl::Status& status);
 

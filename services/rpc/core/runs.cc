@@ -13,7 +13,7 @@
 namespace lamppost::rpc {
 
 void Runs::Start(RunId number, const CallInput& input, Registry::FunctionPtr function, const Times& now) {
-  Run& run = runs_[input.id];
+  Run& run = runs_[input.id] = Run();
   run.number = number;
   run.function = std::move(function);
   run.started_ms = now.steady_ms;
@@ -49,7 +49,7 @@ void Runs::Attend(const RequestId& id) {
 
 void Runs::Kill(const RequestId& id, KillCause cause) {
   Run& run = runs_.at(id);
-  if (run.kill_cause && cause != KillCause::kShutDown) return;
+  if (run.kill_cause && (cause <= *run.kill_cause || cause == KillCause::kTimeLimit)) return;
   run.kill_cause = cause;
   output_->kills.push_back({run.function, run.number});
 }
@@ -98,11 +98,25 @@ void Runs::ExplainKill(const Run& run, RunEnd* end) {
       error.reason = reasons::kCancelled;
       error.message = "the run was cancelled because no caller was waiting for it";
       return;
+    case KillCause::kCancelled:
+      error.reason = reasons::kCancelled;
+      error.message = "the call was cancelled while its function was running";
+      return;
     case KillCause::kShutDown:
       end->kind = RunEnd::Kind::kShutDown;
       end->outcome = UnknownOutcome(kShutDown, "the server was shut down while the function ran");
       return;
   }
+}
+
+void Runs::Printed(RunId number, ProgramReport program) {
+  const auto it = in_progress_.find(number);
+  if (it != in_progress_.end()) runs_.at(it->second).output = std::move(program);
+}
+
+ProgramReport Runs::OutputOf(const RequestId& id) const {
+  const auto it = runs_.find(id);
+  return it == runs_.end() ? ProgramReport() : it->second.output;
 }
 
 std::optional<Progress> Runs::ProgressOf(const RequestId& id) const {
@@ -132,18 +146,19 @@ void Runs::Forget(const RequestId& id) {
   runs_.erase(it);
 }
 
-void Runs::Tick(Abandoned abandoned, const Times& now) {
+std::vector<RequestId> Runs::Tick(const Times& now) {
+  std::vector<RequestId> abandoned;
   while (const std::optional<RequestId> id = timers_.TakeDue(now.steady_ms)) {
     Run& run = runs_.at(*id);
-    if (abandoned == Abandoned::kSpare) run.abandon_at_ms.reset();
     if (now.steady_ms >= run.LimitMs()) {
       Kill(*id, KillCause::kTimeLimit);
-    } else if (run.abandon_at_ms && now.steady_ms >= *run.abandon_at_ms) {
-      Kill(*id, KillCause::kAbandoned);
-    } else {
-      SetTimer(*id, run);
+      continue;
     }
+    abandoned.push_back(*id);
+    run.abandon_at_ms.reset();
+    SetTimer(*id, run);
   }
+  return abandoned;
 }
 
 void Runs::SetTimer(const RequestId& id, const Run& run) {

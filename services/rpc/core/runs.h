@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <vector>
 
 #include "services/rpc/core/engine_options.h"
 #include "services/rpc/core/function.h"
@@ -34,7 +35,8 @@ struct RunEnd {
 
 class Runs {
  public:
-  enum class KillCause { kTimeLimit, kAbandoned, kShutDown };
+  // The first cause decides the outcome, except that each of the last two overrides the causes before it.
+  enum class KillCause { kAbandoned, kTimeLimit, kShutDown, kCancelled };
 
   // Both must outlive this object.
   Runs(const EngineOptions* options, EngineOutput* output) : options_(*options), output_(output) {}
@@ -42,8 +44,8 @@ class Runs {
   // Returns the number of a future run.
   RunId NewRun() { return ++last_run_; }
   void Start(RunId run, const CallInput& input, Registry::FunctionPtr function, const Times& now);
-  // Abandon says that nobody waits for the run, which is then killed after a delay if its function asks for
-  // that. Attend reverts it. REQUIRES, for these two and Kill: the request has a run in progress.
+  // Abandon says that nobody waits for the run, which Tick then reports after a delay if its function asks
+  // for that. Attend reverts it. REQUIRES, for these two and Kill: the request has a run in progress.
   void Abandon(const RequestId& id, const Times& now);
   void Attend(const RequestId& id);
   void Kill(const RequestId& id, KillCause cause);
@@ -52,6 +54,10 @@ class Runs {
   std::optional<RequestId> Progressed(RunId run, const Progress& progress);
   std::optional<RunEnd> Finished(RunId run, RunResult result, ProgramReport program, const Times& now);
 
+  void Printed(RunId run, ProgramReport program);
+
+  // The end of the output that the request's run has printed so far.
+  ProgramReport OutputOf(const RequestId& id) const;
   // The latest progress of the request's run.
   std::optional<Progress> ProgressOf(const RequestId& id) const;
   // The report of the request's run, for the engine to complete. Null if there is no unreported run.
@@ -62,9 +68,9 @@ class Runs {
   // As Report, for a request that has ended. REQUIRES: its run has ended.
   void Forget(const RequestId& id);
 
-  // Kills the runs that are due. With kSpare, a run that is due only because it is abandoned continues.
-  enum class Abandoned { kKill, kSpare };
-  void Tick(Abandoned abandoned, const Times& now);
+  // Kills the runs that have reached their time limit. Returns the runs that have been abandoned for their
+  // grace period; they continue unless the engine kills them.
+  std::vector<RequestId> Tick(const Times& now);
   uint64_t NextTickMs() const { return timers_.NextMs(); }
 
  private:
@@ -75,6 +81,7 @@ class Runs {
     std::optional<uint64_t> abandon_at_ms;  // When to kill the run, because nobody waits for it.
     std::optional<KillCause> kill_cause;
     std::optional<Progress> progress;
+    ProgramReport output;
     std::optional<RunReport> report;
 
     uint64_t LimitMs() const { return started_ms + function->spec.time_limit_ms; }

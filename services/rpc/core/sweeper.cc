@@ -42,7 +42,8 @@ bool Sweeper::IsFromTheFuture(const RequestId& id, uint64_t wall_ms) const {
 }
 
 // Whether a record is old depends on its last change (rows) and on its wall-clock time (columns). That time
-// is the creation time of its id, or the time of its first call if the id has none.
+// is the creation time of its id, or the time of its first call if the id has none. For a detached call,
+// which may have been queued for days, it is at least the time of its outcome.
 //
 // | last change, by the steady clock   | time is over retention_ms ago | over retention_ms ahead |
 // | at least retention_ms ago          | old                           | old                     |
@@ -52,7 +53,7 @@ bool Sweeper::IsOld(const StoredRecord& stored, const Record& record, uint64_t w
   const bool unchanged = stored.revision <= unchanged_revision_;
   const bool is_new = first_revision_ && stored.revision > *first_revision_;
   if (is_new && !unchanged) return false;
-  const uint64_t time_ms = stored.id.minted_ms().value_or(record.first_seen_ms);
+  const uint64_t time_ms = std::max(stored.id.minted_ms().value_or(record.first_seen_ms), record.ended_ms);
   return time_ms + options_.retention_ms < wall_ms ||
          (unchanged && time_ms > wall_ms + options_.retention_ms);
 }
@@ -75,7 +76,8 @@ StoreOperation Sweeper::MakeExpiration(const StoredRecord& stored, const Record&
   return ReplaceRecord{stored.id, stored.revision, MarkOf(record), record.owner};
 }
 
-// Keeps marks, unreadable records, and records that are not old. For an old record:
+// Keeps marks, unreadable records, unfinished detached calls, and records that are not old. For an old
+// record:
 //
 // | outcome | id           | action                                                    |
 // | none    | any          | report it as unfinished: its run may still be in progress |
@@ -96,6 +98,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
       continue;
     }
     ++this_round_.records;
+    if (record.ok() && record->detached) continue;
     if (record.ok() && record->state == Record::State::kRunning) page.running.push_back(stored);
     if (!record.ok() || !IsOld(stored, *record, wall_ms)) continue;
     if (record->state == Record::State::kRunning) {

@@ -57,7 +57,7 @@ class Sweeper {
     std::vector<StoreOperation> operations;  // To be submitted.
     // Old records without an outcome. They expire if their owner is dead.
     std::vector<StoredRecord> unfinished;
-    std::vector<StoredRecord> running;  // All records without an outcome.
+    std::vector<StoredRecord> running;  // All records without an outcome, except detached calls.
   };
   Page TakePage(const std::vector<StoredRecord>& records, uint64_t steady_ms, uint64_t wall_ms);
   // The scan has failed.

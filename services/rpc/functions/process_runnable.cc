@@ -92,6 +92,7 @@ class ProcessRunnable::Run final : public ProgramListener {
 
   void TakeOutput(absl::string_view bytes) override {
     output_end_.Add(bytes);
+    ReportOutput();
     if (too_large_) return;
     too_large_ = output_.size() + bytes.size() > request_.result_bytes_max + kSpaceBytesMax;
     if (too_large_) {
@@ -126,12 +127,17 @@ class ProcessRunnable::Run final : public ProgramListener {
   }
 
  private:
+  void ReportOutput() {
+    progress_.Printed([this] { return ProgramReport{output_end_.Text(), error_output_.Text()}; });
+  }
+
   void TakeErrorLine(absl::string_view line) {
     if (std::optional<Progress> progress = ParseProgressLine(line)) {
       progress_.Report(*std::move(progress));
     } else {
       error_output_.Add(line);
       error_output_.Add("\n");
+      ReportOutput();
     }
   }
 

@@ -127,7 +127,8 @@ RunResult OfSuccessfulProgram(RunResult result) {
 }
 
 std::string OwnReason(absl::string_view reason) {
-  const bool is_reserved = reason == kKilled || reason == kNotStarted;
+  const bool is_reserved =
+      reason == kKilled || reason == kNotStarted || reason == reasons::kCancelledBeforeStart;
   return std::string(IsReason(reason) && !is_reserved ? reason : reasons::kFunctionFailed);
 }
 

@@ -85,10 +85,23 @@ void Worker::TakeOutput(absl::string_view bytes) {
   hooks_.idle(this);
 }
 
+void Worker::TakeErrorOutput(absl::string_view bytes) {
+  error_output_.Add(bytes);
+  ReportOutput();
+}
+
+void Worker::ReportOutput() {
+  if (!progress_) return;
+  progress_->Printed([this] {
+    return ProgramReport{has_logged_ && !wrote_late_answer_ ? output_.Text() : "", error_output_.Text()};
+  });
+}
+
 void Worker::TakeLine(absl::string_view line) {
   if (absl::StripAsciiWhitespace(line).empty()) return;
   if (IsLogLine(line)) {
     has_logged_ = true;
+    ReportOutput();
     return;
   }
   if (!call_) {

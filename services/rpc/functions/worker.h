@@ -54,7 +54,7 @@ class Worker final : public ProgramListener {
   bool was_killed() const { return killed_; }
 
   void TakeOutput(absl::string_view bytes) override;
-  void TakeErrorOutput(absl::string_view bytes) override { error_output_.Add(bytes); }
+  void TakeErrorOutput(absl::string_view bytes) override;
   void TakeProgress(absl::string_view bytes) override {}
   void InputWritten() override { call_written_ = true; }
   void InputClosed() override;
@@ -67,6 +67,7 @@ class Worker final : public ProgramListener {
   std::optional<ProgramHost::TimerId> idle_timer;
 
  private:
+  void ReportOutput();
   void TakeLine(absl::string_view line);
   void TakeProgressOf(const Json& progress);
   void Answer(RunResult result);

@@ -1,6 +1,7 @@
 #include "services/rpc/server/codec.h"
 
 #include <cmath>
+#include <type_traits>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -111,20 +112,6 @@ absl::Status WriteResult(const std::string& text, v1::Outcome* message) {
   return absl::OkStatus();
 }
 
-v1::CallState StateOf(CallInfo::State state) {
-  switch (state) {
-    case CallInfo::State::kQueued:
-      return v1::CALL_STATE_QUEUED;
-    case CallInfo::State::kRunning:
-      return v1::CALL_STATE_RUNNING;
-    case CallInfo::State::kDone:
-      return v1::CALL_STATE_DONE;
-    case CallInfo::State::kInterrupted:
-      return v1::CALL_STATE_INTERRUPTED;
-  }
-  return v1::CALL_STATE_UNSPECIFIED;
-}
-
 void Write(const Function& function, const FunctionList::Load& load, v1::FunctionInfo* message) {
   const FunctionSpec& spec = function.spec;
   message->set_name(spec.name);
@@ -188,8 +175,30 @@ void ToProto(const Progress& progress, v1::Progress* message) {
   message->set_message(AsStored(progress.message));
 }
 
+v1::CallState ToProto(CallInfo::State state) {
+  switch (state) {
+    case CallInfo::State::kQueued:
+      return v1::CALL_STATE_QUEUED;
+    case CallInfo::State::kRunning:
+      return v1::CALL_STATE_RUNNING;
+    case CallInfo::State::kDone:
+      return v1::CALL_STATE_DONE;
+    case CallInfo::State::kInterrupted:
+      return v1::CALL_STATE_INTERRUPTED;
+  }
+  return v1::CALL_STATE_UNSPECIFIED;
+}
+
+absl::Status ToProto(const CallInfo& info, v1::CancelCallResponse* message) {
+  message->set_state(ToProto(info.state));
+  message->set_method(info.method);
+  return info.outcome ? ToProto(*info.outcome, message->mutable_outcome()) : absl::OkStatus();
+}
+
 absl::Status ToProto(const CallInfo& info, v1::GetCallResponse* message) {
-  message->set_state(StateOf(info.state));
+  message->set_state(ToProto(info.state));
+  message->set_output(AsStored(info.output_so_far.output));
+  message->set_error_output(AsStored(info.output_so_far.error_output));
   message->set_method(info.method);
   if (info.progress) ToProto(*info.progress, message->mutable_progress());
   if (!info.outcome) return absl::OkStatus();
@@ -280,10 +289,12 @@ absl::StatusOr<CallInput> ToCallInput(const Request& request) {
   input.method = request.method();
   input.request_store_id = request.request_store_id();
   input.params = *std::move(params);
+  if (std::is_same_v<Request, v1::StartCallRequest>) input.mode = CallMode::kDetached;
   return input;
 }
 
 template absl::StatusOr<CallInput> ToCallInput(const v1::CallRequest&);
 template absl::StatusOr<CallInput> ToCallInput(const v1::CallStreamRequest&);
+template absl::StatusOr<CallInput> ToCallInput(const v1::StartCallRequest&);
 
 }  // namespace lamppost::rpc

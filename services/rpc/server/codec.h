@@ -41,6 +41,8 @@ absl::Status ToProto(const Outcome& outcome, v1::Outcome* message);
 void ToProto(const Progress& progress, v1::Progress* message);
 // Sets everything but clock and request_id.
 absl::Status ToProto(const CallInfo& info, v1::GetCallResponse* message);
+absl::Status ToProto(const CallInfo& info, v1::CancelCallResponse* message);
+v1::CallState ToProto(CallInfo::State state);
 
 // Fills in the requested page of the log, without the clock. INVALID_ARGUMENT: PAGE_TOKEN_INVALID.
 absl::Status ToProto(const CallLog& log, const v1::ListCallsRequest& request, uint64_t now_unix_ms,
@@ -60,13 +62,14 @@ struct FunctionList {
 // Sets everything but the clock.
 void ToProto(const FunctionList& list, v1::ListFunctionsResponse* message);
 
-// Converts a CallRequest or CallStreamRequest. INVALID_ARGUMENT: REQUEST_ID_MISSING, REQUEST_ID_INVALID,
-// METHOD_MISSING, METHOD_INVALID, and errors as for ParamsFromProto.
+// Converts a CallRequest, CallStreamRequest or StartCallRequest. INVALID_ARGUMENT: REQUEST_ID_MISSING,
+// REQUEST_ID_INVALID, METHOD_MISSING, METHOD_INVALID, and errors as for ParamsFromProto.
 template <typename Request>
 absl::StatusOr<CallInput> ToCallInput(const Request& request);
 
 extern template absl::StatusOr<CallInput> ToCallInput(const v1::CallRequest&);
 extern template absl::StatusOr<CallInput> ToCallInput(const v1::CallStreamRequest&);
+extern template absl::StatusOr<CallInput> ToCallInput(const v1::StartCallRequest&);
 
 }  // namespace lamppost::rpc
 

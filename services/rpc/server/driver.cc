@@ -99,10 +99,19 @@ absl::Status Driver::Start() {
   thread_ = std::thread([this] { Run(); });
 
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return clock_runs_ || !failure_.ok(); };
+  const auto restored = [this]()
+                            ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return is_restored_ || !failure_.ok(); };
   absl::MutexLock lock(&mutex_);
   const bool in_time =
-      mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(options_.clock_wait_ms));
+      mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(options_.clock_wait_ms)) &&
+      mutex_.AwaitWithTimeout(absl::Condition(&restored), absl::Milliseconds(options_.restore_wait_ms));
   return in_time ? failure_ : StoreUnavailable();
+}
+
+void Driver::Resume() {
+  Post([](Engine* engine) {
+    if (engine != nullptr) engine->Resume(Now());
+  });
 }
 
 void Driver::Stop() {
@@ -143,14 +152,14 @@ void Driver::Leave(CallerId caller) {
   if (!ended_) inputs_.queue.push_back(Disconnect{caller});
 }
 
-void Driver::Look(const RequestId& id, LookFn done) {
+void Driver::Look(LookInput input, LookFn done, std::function<bool()> has_left) {
   absl::Status refusal;
   {
     absl::MutexLock lock(&mutex_);
     refusal = CheckRoom(0);
     if (refusal.ok()) {
       ++queued_calls_;
-      inputs_.queue.push_back(QueuedLook{id, std::move(done)});
+      inputs_.queue.push_back(QueuedLook{std::move(input), std::move(done), std::move(has_left)});
       return;
     }
   }
@@ -197,6 +206,12 @@ void Driver::ReserveThen(uint64_t counter, std::function<void(absl::Status)> nex
 void Driver::Progressed(RunId run, Progress progress) {
   absl::MutexLock lock(&mutex_);
   if (!ended_) inputs_.progress[run] = std::move(progress);
+}
+
+void Driver::Printed(RunId run, ProgramReport program) {
+  Post([run, program = std::move(program)](Engine* engine) {
+    if (engine != nullptr) engine->Printed(run, program);
+  });
 }
 
 void Driver::Finished(RunId run, RunResult result, ProgramReport program) {
@@ -277,10 +292,12 @@ void Driver::RunRound(Inputs inputs) {
   if (failed_) return;
   if (now.steady_ms >= engine_->NextTickMs()) engine_->Tick(now);
   WatchDrain(now);
+  WatchLookers(now);
   WatchStore(now);
   WatchClock(now);
   Dispatch(engine_->TakeOutput(), now);
   absl::MutexLock lock(&mutex_);
+  is_restored_ = engine_->IsRestored();
   idle_ = draining_ && engine_->IsIdle() && waiters_.empty() && lookers_.empty();
 }
 
@@ -295,8 +312,8 @@ void Driver::Apply(QueuedCall call, const Times& now) {
 
 void Driver::Apply(QueuedLook look, const Times& now) {
   const CallerId caller = NextCaller();
-  lookers_.insert({caller, std::move(look.done)});
-  engine_->Look(caller, look.id, now);
+  engine_->Look(caller, std::move(look.input), now);
+  lookers_.insert({caller, std::move(look)});
 }
 
 void Driver::Apply(Disconnect disconnect, const Times& now) {
@@ -364,7 +381,7 @@ void Driver::Dispatch(EngineOutput output, const Times& now) {
   for (const EngineOutput::LookReply& reply : output.look_replies) {
     const auto it = lookers_.find(reply.caller);
     if (it == lookers_.end()) continue;
-    const LookFn done = std::move(it->second);
+    const LookFn done = std::move(it->second.done);
     lookers_.erase(it);
     done(reply.reply);
   }
@@ -430,6 +447,18 @@ void Driver::WatchDrain(const Times& now) {
   engine_->KillAll(now);
 }
 
+// A lookup may wait for hours, so it must not outlive its caller.
+void Driver::WatchLookers(const Times& now) {
+  if (now.steady_ms < check_lookers_at_ms_) return;
+  check_lookers_at_ms_ = now.steady_ms + kWaitMsMax;
+  for (auto it = lookers_.begin(); it != lookers_.end();) {
+    const auto looker = it++;
+    if (!looker->second.has_left || !looker->second.has_left()) continue;
+    engine_->Leave(looker->first, now);
+    lookers_.extract(looker).mapped().done(absl::CancelledError("the caller has disconnected"));
+  }
+}
+
 // It is unknown whether the failed operation has taken effect, so nothing may depend on it. Every waiting
 // call gets an error, and the process ends. The next start reads what is stored.
 void Driver::Fail(const absl::Status& status) {
@@ -449,7 +478,7 @@ void Driver::FailAll(const absl::Status& status) {
   engine_->ReportRemainingRuns();
   LogRuns(engine_->TakeOutput().run_reports);
   for (const auto& [caller, waiter] : std::exchange(waiters_, {})) waiter->Done(status);
-  for (const auto& [caller, done] : std::exchange(lookers_, {})) done(ShuttingDown());
+  for (const auto& [caller, look] : std::exchange(lookers_, {})) look.done(ShuttingDown());
   for (const Reservation& each : std::exchange(reservations_, {})) each.next(ShuttingDown());
 }
 

@@ -49,6 +49,7 @@ struct DriverOptions {
   uint64_t queued_bytes_max = uint64_t{64} << 20;
   size_t reservations_max = 1000;       // Calls that wait for counters. Beyond it: OVERLOADED.
   uint64_t clock_wait_ms = 5000;        // At the start, for the first reservation of counters.
+  uint64_t restore_wait_ms = 60'000;    // At the start, for the detached calls of a local store.
   uint64_t reservation_wait_ms = 2000;  // For later reservations.
   std::function<void(const RequestId&)> on_run_started;  // May be empty. Called on the driver's thread.
   // May be empty. Called on the driver's thread after a change.
@@ -75,9 +76,11 @@ class Driver : public RunSink {
   Driver(DriverOptions options, RequestStore* store, std::shared_ptr<const Registry> registry);
   ~Driver() override;
 
-  // Starts the store and the thread, and returns once the clock can issue counters. Errors are the store's,
-  // and UNAVAILABLE (REQUEST_STORE_UNAVAILABLE) if it does not answer in time.
+  // Starts the store and the thread, and returns once the clock can issue counters and Engine::IsRestored
+  // holds. Errors are the store's, and UNAVAILABLE (REQUEST_STORE_UNAVAILABLE) if it does not answer in time.
   absl::Status Start();
+  // As Engine::Resume.
+  void Resume();
   // Stops the thread and the store. Waiting calls fail with an unknown outcome, later calls are rejected.
   void Stop();
 
@@ -100,8 +103,9 @@ class Driver : public RunSink {
                     std::shared_ptr<CallWaiter> waiter);
   // The caller has disconnected. Its waiter gets CANCELLED, unless the call has ended.
   void Leave(CallerId caller);
-  // Gets the state of a request id. Calls `done` once, on the driver's thread or at once.
-  void Look(const RequestId& id, LookFn done);
+  // As Engine::Look. Calls `done` once, on the driver's thread or at once. Until then, the driver calls
+  // `has_left` about once a second, unless it is null, and ends the lookup with CANCELLED if it returns true.
+  void Look(LookInput input, LookFn done, std::function<bool()> has_left = nullptr);
   // Runs the task on the driver's thread, or at once if the thread has ended. For the server's own tasks,
   // whose number is not limited.
   void Post(Task task);
@@ -114,6 +118,7 @@ class Driver : public RunSink {
 
   // RunSink.
   void Progressed(RunId run, Progress progress) override;
+  void Printed(RunId run, ProgramReport program) override;
   void Finished(RunId run, RunResult result, ProgramReport program) override;
 
   // Rejects new calls, and kills runs that take longer than run_ms.
@@ -132,8 +137,9 @@ class Driver : public RunSink {
     std::shared_ptr<CallWaiter> waiter;
   };
   struct QueuedLook {
-    RequestId id;
+    LookInput input;
     LookFn done;
+    std::function<bool()> has_left;
   };
   struct Disconnect {
     CallerId caller;
@@ -172,6 +178,7 @@ class Driver : public RunSink {
   void WatchStore(const Times& now);
   void WatchClock(const Times& now);
   void WatchDrain(const Times& now);
+  void WatchLookers(const Times& now);
   void Fail(const absl::Status& status);
   void FailAll(const absl::Status& status);
   void Finish();
@@ -189,6 +196,7 @@ class Driver : public RunSink {
   size_t queued_calls_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   bool clock_runs_ ABSL_GUARDED_BY(mutex_) = false;
+  bool is_restored_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   bool ended_ ABSL_GUARDED_BY(mutex_) = true;  // Or not started.
   bool idle_ ABSL_GUARDED_BY(mutex_) = false;  // While draining.
@@ -199,7 +207,8 @@ class Driver : public RunSink {
   std::optional<StoreWatch> watch_;
   StoreState store_state_ = StoreState::kAvailable;
   absl::flat_hash_map<CallerId, std::shared_ptr<CallWaiter>> waiters_;
-  absl::flat_hash_map<CallerId, LookFn> lookers_;
+  absl::flat_hash_map<CallerId, QueuedLook> lookers_;
+  uint64_t check_lookers_at_ms_ = 0;
   std::vector<Reservation> reservations_;
   uint64_t reserved_ = 0;  // The clock's limit at the latest check of the waiting calls.
   uint64_t next_probe_ = 0;

@@ -225,7 +225,7 @@ TEST_F(DriverTest, LookReturnsTheStateOfACall) {
   const auto look = [this](const RequestId& id) {
     absl::Notification done;
     absl::StatusOr<CallInfo> info;
-    driver_->Look(id, [&](const absl::StatusOr<CallInfo>& found) {
+    driver_->Look({id}, [&](const absl::StatusOr<CallInfo>& found) {
       info = found;
       done.Notify();
     });

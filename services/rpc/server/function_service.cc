@@ -1,12 +1,15 @@
 #include "services/rpc/server/function_service.h"
 
 #include <memory>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/log.h"
@@ -60,7 +63,12 @@ void CallFlow::LogStep(absl::string_view message, uint64_t counter, std::vector<
 
 template <typename Response>
 absl::Status CallFlow::FillResponse(const CallReply& reply, Response* response) const {
-  if (absl::Status status = ToProto(reply.outcome, response->mutable_outcome()); !status.ok()) return status;
+  const bool is_done = reply.state == CallInfo::State::kDone;
+  if (is_done) {
+    if (absl::Status status = ToProto(reply.outcome, response->mutable_outcome()); !status.ok())
+      return status;
+  }
+  if constexpr (std::is_same_v<Response, v1::StartCallResponse>) response->set_state(ToProto(reply.state));
   response->set_request_id(request_id_);
   response->set_replayed(reply.replay == Replay::kReplayed);
   call_context()->Stamp(response);
@@ -68,6 +76,11 @@ absl::Status CallFlow::FillResponse(const CallReply& reply, Response* response) 
   // instead.
   const LogLevel level = response->replayed() ? LogLevel::kInfo : LogLevel::kDebug;
   if (!LogEnabled(level)) return absl::OkStatus();
+  if (!is_done) {
+    LogStep("response", response->clock().counter(), {{"detached", true}, {"replayed", response->replayed()}},
+            level);
+    return absl::OkStatus();
+  }
   const Outcome& outcome = reply.outcome;
   LogStep("response", response->clock().counter(),
           {{"outcome", outcome.kind == Outcome::Kind::kResult ? "result" : outcome.error.reason},
@@ -198,12 +211,43 @@ void AnswerFromEngine(Driver* driver, std::unique_ptr<Call> call, Fill fill) {
   if (!refusal.ok()) Call::Fail(std::unique_ptr<Call>(owned), refusal);
 }
 
-// Does not name the function, which the caller has no right to know.
-absl::Status OutcomeOfAnotherFunction() {
-  return MakeError(
-      absl::StatusCode::kPermissionDenied, reasons::kRoleMissing,
-      "this request id belongs to a function that you may not call; reading its outcome requires "
-      "the role read, or call:METHOD for that function");
+// The errors do not name the function, which the caller has no right to know.
+absl::Status CheckRoles(const security::Roles& roles, LookInput::Action action, absl::string_view method) {
+  const bool cancels = action == LookInput::Action::kCancel;
+  if (cancels ? roles.MayCall(method) : roles.MayReadOutcomesOf(method)) return absl::OkStatus();
+  return MakeError(absl::StatusCode::kPermissionDenied, reasons::kRoleMissing,
+                   absl::StrCat("this request id belongs to a function that you may not call; ",
+                                cancels ? "cancelling it requires the role"
+                                        : "reading its outcome requires the role read, or",
+                                " call:METHOD for that function"));
+}
+
+// Passes a GetCall or a CancelCall to the engine. `input` lacks only the id and the authorisation.
+template <typename Call>
+void LookUp(const CallParts& parts, const grpc::CallbackServerContext& context, LookInput input,
+            std::unique_ptr<Call> call) {
+  const absl::StatusOr<RequestId> id = ParseRequestId(call->request().request_id());
+  if (!id.ok()) return Call::Fail(std::move(call), id.status());
+  input.id = *id;
+  // The required role depends on the function of the call, which only the engine can tell.
+  security::Gate* const gate = parts.call_context->gate();
+  const absl::StatusOr<security::Roles> roles = gate ? gate->RolesOf(context) : security::Roles::All();
+  if (!roles.ok()) return Call::Fail(std::move(call), roles.status());
+  input.authorize = [roles = *roles, action = input.action](absl::string_view method) {
+    return CheckRoles(roles, action, method);
+  };
+  // std::function must be copyable, so the call travels as a raw pointer. `done` runs exactly once.
+  Call* const owned = call.release();
+  const auto done = [owned](const absl::StatusOr<CallInfo>& info) {
+    std::unique_ptr<Call> answered(owned);
+    const absl::Status status = info.ok() ? ToProto(*info, answered->response()) : info.status();
+    if (!status.ok()) return Call::Fail(std::move(answered), status);
+    answered->response()->set_request_id(answered->request().request_id());
+    Call::Answer(std::move(answered));
+  };
+  std::function<bool()> has_left;
+  if (input.wait_ms > 0) has_left = [owned] { return owned->IsCancelled(); };
+  parts.driver->Look(std::move(input), done, std::move(has_left));
 }
 
 grpc::Status ConnectionLost() {
@@ -236,7 +280,22 @@ void ParseAndBegin(const CallContext& call_context, const grpc::CallbackServerCo
 }  // namespace
 
 grpc::ServerUnaryReactor* FunctionServiceImpl::Call(Context* context, const Bytes* in, Bytes* out) {
-  return UnaryCall::Start(parts_, context, *in, out);
+  return UnaryCall<v1::CallRequest, v1::CallResponse>::Start(parts_, context, *in, out);
+}
+
+grpc::ServerUnaryReactor* FunctionServiceImpl::StartCall(Context* context, const Bytes* in, Bytes* out) {
+  return UnaryCall<v1::StartCallRequest, v1::StartCallResponse>::Start(parts_, context, *in, out);
+}
+
+grpc::ServerUnaryReactor* FunctionServiceImpl::CancelCall(Context* context, const Bytes* in, Bytes* out) {
+  using Call = RawCall<v1::CancelCallRequest, v1::CancelCallResponse>;
+  const auto cancel = [this, context](std::unique_ptr<Call> call) {
+    LookInput input;
+    input.action = LookInput::Action::kCancel;
+    LookUp(parts_, *context, std::move(input), std::move(call));
+  };
+  return BeginCall<v1::CancelCallRequest, v1::CancelCallResponse>(parts_.call_context, context, in, out,
+                                                                  security::Right::kCalls, cancel);
 }
 
 grpc::ServerWriteReactor<grpc::ByteBuffer>* FunctionServiceImpl::CallStream(Context* context,
@@ -247,22 +306,9 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* FunctionServiceImpl::CallStream(Cont
 grpc::ServerUnaryReactor* FunctionServiceImpl::GetCall(Context* context, const Bytes* in, Bytes* out) {
   using Call = RawCall<v1::GetCallRequest, v1::GetCallResponse>;
   const auto look = [this, context](std::unique_ptr<Call> call) {
-    const absl::StatusOr<RequestId> id = ParseRequestId(call->request().request_id());
-    if (!id.ok()) return Call::Fail(std::move(call), id.status());
-    // The required role depends on the function of the call, which only the engine can tell.
-    security::Gate* const gate = parts_.call_context->gate();
-    const absl::StatusOr<security::Roles> roles = gate ? gate->RolesOf(*context) : security::Roles::All();
-    if (!roles.ok()) return Call::Fail(std::move(call), roles.status());
-    // std::function must be copyable, so the call travels as a raw pointer. The function runs exactly once.
-    parts_.driver->Look(*id, [owned = call.release(), roles = *roles](const absl::StatusOr<CallInfo>& info) {
-      std::unique_ptr<Call> call(owned);
-      absl::Status status = info.status();
-      if (status.ok() && !roles.MayReadOutcomesOf(info->method)) status = OutcomeOfAnotherFunction();
-      if (status.ok()) status = ToProto(*info, call->response());
-      if (!status.ok()) return Call::Fail(std::move(call), status);
-      call->response()->set_request_id(call->request().request_id());
-      Call::Answer(std::move(call));
-    });
+    LookInput input;
+    input.wait_ms = MsOf(call->request().wait());
+    LookUp(parts_, *context, std::move(input), std::move(call));
   };
   return BeginCall<v1::GetCallRequest, v1::GetCallResponse>(parts_.call_context, context, in, out,
                                                             security::Right::kCalls, look, ReadCounter());
@@ -292,26 +338,32 @@ grpc::ServerUnaryReactor* FunctionServiceImpl::ListFunctions(Context* context, c
       parts_.call_context, context, in, out, security::Right::kCalls, list, Inspection());
 }
 
-grpc::ServerUnaryReactor* UnaryCall::Start(const CallParts& parts, grpc::CallbackServerContext* context,
-                                           const grpc::ByteBuffer& in, grpc::ByteBuffer* out) {
+template <typename RequestMessage, typename Response>
+grpc::ServerUnaryReactor* UnaryCall<RequestMessage, Response>::Start(const CallParts& parts,
+                                                                     grpc::CallbackServerContext* context,
+                                                                     const grpc::ByteBuffer& in,
+                                                                     grpc::ByteBuffer* out) {
   const auto call = std::make_shared<UnaryCall>(parts, context, out);
   call->self_ = call;
-  ParseAndBegin<v1::CallRequest>(*parts.call_context, *context, in, call.get());
+  ParseAndBegin<RequestMessage>(*parts.call_context, *context, in, call.get());
   return call.get();
 }
 
-void UnaryCall::Answer(const CallReply& reply) {
-  v1::CallResponse response;
+template <typename RequestMessage, typename Response>
+void UnaryCall<RequestMessage, Response>::Answer(const CallReply& reply) {
+  Response response;
   if (absl::Status status = FillResponse(reply, &response); !status.ok()) return Fail(status);
   *out_ = call_context()->ResponseBytes(*context(), response);
   Finish(grpc::Status::OK);
 }
 
-void UnaryCall::Fail(const absl::Status& status) {
+template <typename RequestMessage, typename Response>
+void UnaryCall<RequestMessage, Response>::Fail(const absl::Status& status) {
   Finish(Failure(status));
 }
 
-void UnaryCall::Break() {
+template <typename RequestMessage, typename Response>
+void UnaryCall<RequestMessage, Response>::Break() {
   Finish(ConnectionLost());
 }
 

@@ -27,8 +27,8 @@
 
 namespace lamppost::rpc {
 
-// The steps of a Call or CallStream in the server: admission, injected faults, driver, and answer. Subclasses
-// write the answer.
+// The steps of a Call, CallStream or StartCall in the server: admission, injected faults, driver, and answer.
+// Subclasses write the answer.
 
 // Shared by all calls, which must not outlive the parts.
 struct CallParts {
@@ -56,7 +56,7 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
   void Cancelled();
 
  protected:
-  // Answers with the outcome, which is durable.
+  // Answers with the outcome, or with the state of a detached call. Both are durable.
   virtual void Answer(const CallReply& reply) = 0;
   virtual void Fail(const absl::Status& status) = 0;
   // Ends the call like a broken connection: without reason and clock.
@@ -108,11 +108,13 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
 using RawFunctionService = v1::FunctionService::WithRawCallbackMethod_Call<
     v1::FunctionService::WithRawCallbackMethod_CallStream<v1::FunctionService::WithRawCallbackMethod_GetCall<
         v1::FunctionService::WithRawCallbackMethod_ListFunctions<
-            v1::FunctionService::WithRawCallbackMethod_ListCalls<v1::FunctionService::Service>>>>>;
+            v1::FunctionService::WithRawCallbackMethod_ListCalls<
+                v1::FunctionService::WithRawCallbackMethod_StartCall<
+                    v1::FunctionService::WithRawCallbackMethod_CancelCall<v1::FunctionService::Service>>>>>>>;
 
 class FunctionServiceImpl : public RawFunctionService {
  public:
-  // Concurrent calls of Call and CallStream over all connections.
+  // Concurrent calls of Call, CallStream and StartCall over all connections.
   static constexpr size_t kCallsMax = 20'000;
 
   using Context = grpc::CallbackServerContext;
@@ -127,6 +129,8 @@ class FunctionServiceImpl : public RawFunctionService {
 
   grpc::ServerUnaryReactor* Call(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerWriteReactor<grpc::ByteBuffer>* CallStream(Context* context, const Bytes* in) override;
+  grpc::ServerUnaryReactor* StartCall(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* CancelCall(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* GetCall(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* ListCalls(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* ListFunctions(Context* context, const Bytes* in, Bytes* out) override;
@@ -136,9 +140,10 @@ class FunctionServiceImpl : public RawFunctionService {
   const CallParts parts_;
 };
 
-// The gRPC reactors of Call and CallStream.
+// The gRPC reactors of Call, StartCall and CallStream.
 
 // Writes a single answer into `out`.
+template <typename RequestMessage, typename Response>
 class UnaryCall final : public CallFlow, public grpc::ServerUnaryReactor {
  public:
   // Parses the request and begins. The reactor lives until gRPC has finished the call.

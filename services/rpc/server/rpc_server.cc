@@ -59,7 +59,9 @@ uint64_t MakeIncarnation() {
 
 // CallFlow logs the calls of functions itself, with their request ids.
 void LogOtherCall(const CallEvent& event) {
-  if (event.type == nullptr || absl::StartsWith(event.type->name(), "Call")) return;
+  if (event.type == nullptr || absl::StartsWith(event.type->name(), "Call") ||
+      absl::StartsWith(event.type->name(), "StartCall"))
+    return;
   Log(LogLevel::kDebug, event.kind == CallEvent::Kind::kRequest ? "request" : "response",
       {{"clock", event.counter}, {"type", std::string(event.type->name())}});
 }
@@ -107,6 +109,7 @@ absl::StatusOr<std::unique_ptr<RpcServer>> RpcServer::Start(const Settings& sett
   if (status.ok()) status = server->Open(std::move(launcher));
   if (status.ok()) status = server->Serve();
   if (!status.ok()) return status;
+  server->driver_->Resume();  // Only now, because a failed start would interrupt the runs.
   return server;
 }
 
@@ -131,7 +134,11 @@ DriverOptions RpcServer::MakeDriverOptions() {
   options.engine.requests_max = settings_.requests_max;
   options.engine.sweeper.retention_ms = settings_.retention_ms;
   options.engine.sweeper.records_max = settings_.records_max;
-  if (settings_.store.kind == StoreChoice::Kind::kEtcd) options.engine.result_bytes_max = kEtcdResultBytesMax;
+  if (settings_.store.kind == StoreChoice::Kind::kRocksDb) options.engine.store_kind = StoreKind::kLocal;
+  if (settings_.store.kind == StoreChoice::Kind::kEtcd) {
+    options.engine.store_kind = StoreKind::kShared;
+    options.engine.result_bytes_max = kEtcdResultBytesMax;
+  }
   options.on_run_started = [this](const RequestId& id) { faults_->RunStarted(id); };
   options.on_store_state = [this](StoreState state) { TakeStoreState(state); };
   options.on_fatal_error = [this](const absl::Status& status) {

@@ -87,6 +87,11 @@ std::string OutcomeMember(const Json& outcome) {
   return absl::StrCat(R"("error":)", CanonicalText(shortened));
 }
 
+// Returns the member "state" for a detached call without an outcome.
+std::string StateMember(const Json& response) {
+  return response.value("state", "") == "CALL_STATE_QUEUED" ? R"("state":"queued")" : R"("state":"running")";
+}
+
 class ShortFunctionCall : public ShortCall {
  public:
   ShortFunctionCall(std::shared_ptr<const Registry> registry, const LamportClock* clock)
@@ -111,12 +116,15 @@ class ShortFunctionCall : public ShortCall {
                     absl::StrCat(error_clock.value_or(clock_->Read())));
     }
     const Json full = Json::parse(*response);
-    std::string members = OutcomeMember(full["outcome"]);
-    if (const int killed = full["outcome"].value("killedProcesses", 0); killed > 0)
+    is_accepted_ = !full.contains("outcome");
+    std::string members = is_accepted_ ? StateMember(full) : OutcomeMember(full["outcome"]);
+    if (const int killed = is_accepted_ ? 0 : full["outcome"].value("killedProcesses", 0); killed > 0)
       absl::StrAppend(&members, R"(,"killed_processes":)", killed);
     if (full.contains("replayed")) members += R"(,"replayed":true)";
     return Answer(members, full["clock"].value("counter", "0"));
   }
+
+  bool IsAccepted() const override { return is_accepted_; }
 
  private:
   // Leaves missing members and wrong types to the checks that all calls pass.
@@ -156,13 +164,15 @@ class ShortFunctionCall : public ShortCall {
   const std::shared_ptr<const Registry> registry_;
   const LamportClock* const clock_;
   std::string request_id_ = "null";  // In JSON, as the client has sent it.
+  bool is_accepted_ = false;
 };
 
 }  // namespace
 
 ShortForm ShortFormOfCall(std::function<std::shared_ptr<const Registry>()> registry,
                           const LamportClock* clock) {
-  return {"/lamppost.rpc.v1.FunctionService/Call", [registry = std::move(registry), clock] {
+  return {"/lamppost.rpc.v1.FunctionService/Call", "/lamppost.rpc.v1.FunctionService/StartCall",
+          [registry = std::move(registry), clock] {
             return std::make_unique<ShortFunctionCall>(registry(), clock);
           }};
 }

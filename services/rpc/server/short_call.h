@@ -1,4 +1,4 @@
-// The short form of FunctionService.Call, for clients with only a socket
+// The short form of FunctionService.Call and StartCall, for clients with only a socket
 // (docs/reference/api.md#the-short-form):
 //
 //   {"request_id": 7, "method": "add", "params": [5, 7]}

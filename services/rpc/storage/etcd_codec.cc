@@ -102,10 +102,12 @@ const mvccpb::KeyValue* Found(const TxnResponse& response, int index) {
 class Encoder {
  public:
   Encoder(const std::string& records_prefix, const std::string& outcomes_prefix,
-          const std::string& owners_prefix, const std::string& expiry_bounds_prefix,
-          const std::string& clock_key, const std::string& reservations_key)
+          const std::string& detached_prefix, const std::string& owners_prefix,
+          const std::string& expiry_bounds_prefix, const std::string& clock_key,
+          const std::string& reservations_key)
       : records_prefix_(records_prefix),
         outcomes_prefix_(outcomes_prefix),
+        detached_prefix_(detached_prefix),
         owners_prefix_(owners_prefix),
         expiry_bounds_prefix_(expiry_bounds_prefix),
         clock_key_(clock_key),
@@ -133,6 +135,7 @@ class Encoder {
     HasRevision(RecordKey(replace.id), replace.revision, request.add_compare());
     IsStillDead(replace.dead_owner, &request);
     WriteRecord(replace.id, replace.value, request.mutable_success());
+    if (!IsDetached(replace.value)) Remove(DetachedKey(replace.id), "", request.add_success());
     ReadRecord(replace.id, request.mutable_failure());
     return request;
   }
@@ -153,6 +156,7 @@ class Encoder {
       HasRevision(RecordKey(id), revision, remove->add_compare());
       Remove(RecordKey(id), "", remove->add_success());
       Remove(OutcomeKey(id), "", remove->add_success());
+      Remove(DetachedKey(id), "", remove->add_success());
     }
     return request;
   }
@@ -161,9 +165,11 @@ class Encoder {
   TxnRequest operator()(const ScanRecords& scan) const {
     TxnRequest request;
     RangeRequest* const range = request.add_success()->mutable_request_range();
+    const std::string& prefix =
+        scan.scope == ScanRecords::Scope::kDetached ? detached_prefix_ : records_prefix_;
     // The next key after an id is the id with a NUL byte.
-    range->set_key(scan.after ? RecordKey(*scan.after) + '\0' : records_prefix_);
-    std::string end = records_prefix_;
+    range->set_key(scan.after ? prefix + ToString(*scan.after) + '\0' : prefix);
+    std::string end = prefix;
     ++end.back();  // '/'.
     range->set_range_end(end);
     range->set_limit(static_cast<int64_t>(std::max<size_t>(scan.records_max, 1)));  // 0 would mean no limit.
@@ -205,6 +211,7 @@ class Encoder {
   void WriteRecord(const RequestId& id, const std::string& value, Operations* operations) const {
     const size_t head_bytes = HeadOf(value).size();
     Write(RecordKey(id), value.substr(0, head_bytes), operations->Add());
+    if (IsDetached(value)) Write(DetachedKey(id), value.substr(0, head_bytes), operations->Add());
     if (head_bytes == value.size()) return Remove(OutcomeKey(id), "", operations->Add());
     Write(OutcomeKey(id), value.substr(head_bytes), operations->Add());
   }
@@ -219,10 +226,12 @@ class Encoder {
     if (!owner.empty()) IsMissing(owners_prefix_ + owner, request->add_compare());
   }
   std::string RecordKey(const RequestId& id) const { return records_prefix_ + ToString(id); }
+  std::string DetachedKey(const RequestId& id) const { return detached_prefix_ + ToString(id); }
   std::string OutcomeKey(const RequestId& id) const { return outcomes_prefix_ + ToString(id); }
 
   const std::string& records_prefix_;
   const std::string& outcomes_prefix_;
+  const std::string& detached_prefix_;
   const std::string& owners_prefix_;
   const std::string& expiry_bounds_prefix_;
   const std::string& clock_key_;
@@ -320,6 +329,7 @@ EtcdCodec::EtcdCodec(absl::string_view name)
     : prefix_(absl::StrCat("/lamppost/rpc/", name, "/")),
       records_prefix_(prefix_ + "records/"),
       outcomes_prefix_(prefix_ + "outcomes/"),
+      detached_prefix_(prefix_ + "detached/"),
       owners_prefix_(prefix_ + "owners/"),
       expiry_bounds_prefix_(prefix_ + "expiry_bounds/"),
       clock_key_(prefix_ + "clock"),
@@ -331,7 +341,7 @@ EtcdCodec::EtcdCodec(absl::string_view name)
 // not run. So every transaction compares the id, and reads it last if any comparison fails. An enclosing
 // transaction would be simpler, but etcd 3.4 does not count nested writes towards its quota.
 TxnRequest EtcdCodec::Encode(const StoreOperation& operation, const std::string& store_id) const {
-  TxnRequest request = std::visit(Encoder(records_prefix_, outcomes_prefix_, owners_prefix_,
+  TxnRequest request = std::visit(Encoder(records_prefix_, outcomes_prefix_, detached_prefix_, owners_prefix_,
                                           expiry_bounds_prefix_, clock_key_, reservations_key_),
                                   operation);
   HasValue(id_key_, store_id, request.add_compare());
@@ -345,7 +355,10 @@ StoreAnswer EtcdCodec::Decode(const NumberedOperation& operation, const std::str
   answer.number = operation.number;
   const mvccpb::KeyValue* const id = Found(response, response.responses_size() - 1);
   if (response.succeeded() || (id != nullptr && id->value() == store_id)) {
-    answer.status = std::visit(Decoder(records_prefix_, response, &answer), operation.operation);
+    const auto* const scan = std::get_if<ScanRecords>(&operation.operation);
+    const bool reads_index = scan != nullptr && scan->scope == ScanRecords::Scope::kDetached;
+    answer.status = std::visit(Decoder(reads_index ? detached_prefix_ : records_prefix_, response, &answer),
+                               operation.operation);
   } else {
     answer.status = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRequestStoreMismatch,
                               "the request store in etcd has been deleted or replaced; restart the server");

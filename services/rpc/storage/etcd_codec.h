@@ -55,6 +55,7 @@ class EtcdCodec {
   const std::string prefix_;
   const std::string records_prefix_;
   const std::string outcomes_prefix_;
+  const std::string detached_prefix_;  // Has a copy of each head for which IsDetached holds.
   const std::string owners_prefix_;
   const std::string expiry_bounds_prefix_;
   const std::string clock_key_;

@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/string_view.h"
+#include "absl/strings/strip.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
@@ -35,6 +36,8 @@ constexpr char kFilesKey[] = "files";
 constexpr char kStateKey[] = "state";
 constexpr char kExpiryBoundPrefix[] = "expiry/";     // The day follows, so that keys are ordered by day.
 constexpr char kExpiryBoundPrefixEnd[] = "expiry0";  // The first key after all expiry bounds.
+constexpr char kDetachedPrefix[] = "detached/";      // The request id follows.
+constexpr char kDetachedPrefixEnd[] = "detached0";
 // The format of a node's store is a plain number.
 constexpr char kFormat[] = "request-store-2";
 // Has no id, and is otherwise a part of the present format.
@@ -132,6 +135,7 @@ absl::Status StagedRecords::Load() {
   state_ = *state;
   if (absl::Status status = LoadExpiryBounds(); !status.ok()) return status;
   if (absl::Status status = LoadFiles(); !status.ok()) return status;
+  if (absl::Status status = LoadDetached(); !status.ok()) return status;
   return **format == kFormat ? LoadId() : CreateId();
 }
 
@@ -175,6 +179,17 @@ absl::Status StagedRecords::LoadExpiryBounds() {
   return cursor->status();
 }
 
+absl::Status StagedRecords::LoadDetached() {
+  const std::unique_ptr<kv::Cursor> cursor =
+      storage_->Scan(Space::kMeta, kDetachedPrefix, kDetachedPrefixEnd);
+  for (; cursor->Valid(); cursor->Next()) {
+    const absl::StatusOr<RequestId> id = IdOfKey(absl::StripPrefix(cursor->key(), kDetachedPrefix));
+    if (!id.ok()) return id.status();
+    detached_.insert(*id);
+  }
+  return cursor->status();
+}
+
 absl::Status StagedRecords::CreateState() {
   for (const Space space : {Space::kMeta, Space::kData}) {
     const std::unique_ptr<kv::Cursor> cursor = storage_->Scan(space, "", "");
@@ -207,6 +222,13 @@ absl::Status StagedRecords::Commit() {
       batch.Put(Space::kData, Key(id), Encode(*entry));
     } else {
       batch.Remove(Space::kData, Key(id));
+    }
+  }
+  for (const RequestId& id : std::exchange(changed_detached_, {})) {
+    if (detached_.contains(id)) {
+      batch.Put(Space::kMeta, kDetachedPrefix + Key(id), "");
+    } else {
+      batch.Remove(Space::kMeta, kDetachedPrefix + Key(id));
     }
   }
   for (const uint64_t expiry_bound_ms : std::exchange(raised_ms_, {})) {  // Ascending for each day.
@@ -268,7 +290,12 @@ absl::Status StagedRecords::Put(const RequestId& id, const std::string& value, S
   answer->revision = entry.revision = ++state_.revision;
   state_changed_ = true;
   staged_[id] = std::move(entry);
+  SetDetached(id, IsDetached(value));
   return absl::OkStatus();
+}
+
+void StagedRecords::SetDetached(const RequestId& id, bool is_detached) {
+  if (is_detached ? detached_.insert(id).second : detached_.erase(id) > 0) changed_detached_.insert(id);
 }
 
 void StagedRecords::Discard(const Entry& entry) {
@@ -318,14 +345,28 @@ absl::Status StagedRecords::Do(const ExpireRecords& expiration, StoreAnswer*) {
   }
   for (const auto& [id, entry] : removed) {
     staged_[id] = std::nullopt;
+    SetDetached(id, false);
     Discard(entry);
   }
   if (expiry_bounds_.Raise(expiration.expiry_bound_ms)) raised_ms_.push_back(expiration.expiry_bound_ms);
   return absl::OkStatus();
 }
 
+// Skips a corrupt record, which would otherwise keep the server from restoring the other calls.
+absl::Status StagedRecords::ScanDetached(const ScanRecords& scan, StoreAnswer* answer) const {
+  auto id = scan.after ? detached_.upper_bound(*scan.after) : detached_.begin();
+  for (; id != detached_.end() && answer->records.size() < scan.records_max; ++id) {
+    const absl::StatusOr<std::optional<Entry>> found = Find(*id);
+    if (!found.ok() && !absl::IsDataLoss(found.status())) return found.status();
+    if (found.ok() && *found)
+      answer->records.push_back({*id, std::string(HeadOf((*found)->text)), (*found)->revision});
+  }
+  return absl::OkStatus();
+}
+
 // Merges two sorted lists: stored records and staged changes.
 absl::Status StagedRecords::Do(const ScanRecords& scan, StoreAnswer* answer) {
+  if (scan.scope == ScanRecords::Scope::kDetached) return ScanDetached(scan, answer);
   // The next key after an id is the id with a NUL byte.
   const std::string start = scan.after ? Key(*scan.after) + '\0' : "";
   const std::unique_ptr<kv::Cursor> cursor = storage_->Scan(Space::kData, start, "");

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -77,12 +78,16 @@ class StagedRecords {
   absl::Status LoadId();
   absl::Status LoadFiles();
   absl::Status LoadExpiryBounds();
+  absl::Status LoadDetached();
   bool IsExpired(const RequestId& id) const;
   absl::StatusOr<std::optional<Entry>> Find(const RequestId& id) const;
   absl::Status AnswerWithRecord(const RequestId& id, std::optional<Entry> entry, StoreAnswer* answer) const;
   absl::Status Put(const RequestId& id, const std::string& value, StoreAnswer* answer);
+  void SetDetached(const RequestId& id, bool is_detached);
   void Discard(const Entry& entry);
   void RemoveFiles(const std::vector<uint64_t>& numbers);
+
+  absl::Status ScanDetached(const ScanRecords& scan, StoreAnswer* answer) const;
 
   absl::Status Do(const GetRecord& get, StoreAnswer* answer);
   absl::Status Do(const CreateRecord& create, StoreAnswer* answer);
@@ -102,6 +107,9 @@ class StagedRecords {
   ExpiryBounds expiry_bounds_;                        // Including staged bounds.
   std::vector<uint64_t> raised_ms_;                   // Staged expiry bounds.
   std::map<RequestId, std::optional<Entry>> staged_;  // nullopt: deleted.
+  // The ids for which IsDetached holds, including staged changes. The storage has a key for each of them.
+  std::set<RequestId> detached_;
+  std::set<RequestId> changed_detached_;  // The ids that have entered or left detached_ since the commit.
   uint64_t last_file_ = 0;
   std::vector<uint64_t> discarded_files_;  // To be removed after the commit.
   bool files_changed_ = false;

@@ -64,6 +64,16 @@ constexpr int64_t kShutdownRetryMs = 1000;
 // `curl --retry` would repeat the request after a status of 500 or more.
 constexpr int kUnprocessableContent = 422;
 
+constexpr char kRespondAsync[] = "respond-async";
+
+bool PrefersAsync(const HttpRequest& request) {
+  for (const absl::string_view preference : absl::StrSplit(request.Header("prefer"), ',')) {
+    const absl::string_view name = preference.substr(0, preference.find_first_of(";="));
+    if (absl::EqualsIgnoreCase(absl::StripAsciiWhitespace(name), kRespondAsync)) return true;
+  }
+  return false;
+}
+
 struct CodeName {
   const char* name;
   int http_status;
@@ -344,6 +354,9 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
     std::optional<uint64_t> error_clock;
     if (const std::optional<Timestamp> clock = ClockFromTrailers(*context_)) error_clock = clock->counter;
     const std::string body = connect_.short_call->Shorten(response, error_clock);
+    if (connect_.short_call->IsAccepted()) {
+      return {202, connect_.content_type, body, {{"preference-applied", kRespondAsync}}};
+    }
     const bool has_failed =
         status.ok() && absl::StrContains(body, R"("error":)") &&
         nlohmann::json::parse(body, nullptr, /*allow_exceptions=*/false).contains("error");
@@ -438,7 +451,8 @@ std::function<void()> ConnectCaller::CallShort(const ShortForm& form, HttpReques
                                                std::shared_ptr<grpc::GenericStub> stub,
                                                std::shared_ptr<grpc::ClientContext> context,
                                                RequestBody body) {
-  ConnectMethod connect = {FindMethod(form.path), types_.get(), "application/json", body, form.new_call()};
+  ConnectMethod connect = {FindMethod(PrefersAsync(request) ? form.async_path : form.path), types_.get(),
+                           "application/json", body, form.new_call()};
   return Start(std::move(connect), std::move(request), exchange, std::move(stub), std::move(context));
 }
 

@@ -24,10 +24,14 @@ class ShortCall {
   // Returns the answer. response: in the JSON of its proto. error_clock: the counter that came with an error.
   virtual std::string Shorten(const absl::StatusOr<std::string>& response,
                               std::optional<uint64_t> error_clock) = 0;
+  // After Shorten: true if the response says that the work is accepted, but not finished.
+  virtual bool IsAccepted() const = 0;
 };
 
 struct ShortForm {
   std::string path;  // Of the method, such as "/lamppost.rpc.v1.FunctionService/Call".
+  // Of the method for a request with the header "Prefer: respond-async" (RFC 7240).
+  std::string async_path;
   std::function<std::unique_ptr<ShortCall>()> new_call;
 };
 

@@ -71,6 +71,9 @@ class EngineServer {
     options.origin = {owner, 1};
     engine_ = std::make_unique<Engine>(options, &clock_, owner, TestRegistry());
     Settle();
+    if (options.store_kind != StoreKind::kMemory) Pass(1);
+    engine_->Resume(now_);
+    Settle();
   }
 
   // Loses the server's state and its operations in flight.
@@ -93,9 +96,16 @@ class EngineServer {
     Collect();
     return caller;
   }
-  CallerId Look(const RequestId& id) {
+  CallerId Start(const RequestId& id, const std::string& method, const Json& params = Json::object()) {
+    const CallerId caller = Call({id, method, params, ToString(id), "", CallMode::kDetached});
+    Settle();
+    return caller;
+  }
+  CallerId Cancel(const RequestId& id) { return Look(LookInput{id, LookInput::Action::kCancel}); }
+  CallerId Look(const RequestId& id) { return Look(LookInput{id}); }
+  CallerId Look(LookInput input) {
     const CallerId caller = next_caller_++;
-    engine_->Look(caller, id, now_);
+    engine_->Look(caller, std::move(input), now_);
     Settle();
     return caller;
   }
@@ -179,6 +189,7 @@ class EngineServer {
   const NumberedOperation& next_operation() const { return operations_.front(); }
   bool HasReply(CallerId caller) const { return replies_.count(caller) > 0; }
   const absl::StatusOr<CallReply>& ReplyOf(CallerId caller) const { return replies_.at(caller); }
+  bool HasLookReply(CallerId caller) const { return look_replies_.count(caller) > 0; }
   const absl::StatusOr<CallInfo>& LookReplyOf(CallerId caller) const { return look_replies_.at(caller); }
 
   void Collect() {

@@ -90,6 +90,28 @@ void RequestStoreContractTest::ExpectVerdict(Verdict verdict, StoreOperation ope
 GTEST_ALLOW_UNINSTANTIATED_PARAMETERIZED_TEST(RequestStoreContractTest);
 GTEST_ALLOW_UNINSTANTIATED_PARAMETERIZED_TEST(SharedStoreContractTest);
 
+TEST_P(RequestStoreContractTest, ListsExactlyTheUnfinishedDetachedCalls) {
+  const std::string head = "{\"detached\":1,\n";
+  const auto list = [this](std::optional<RequestId> after = std::nullopt) {
+    return Do(ScanRecords{after, 10, ScanRecords::Scope::kDetached}).records;
+  };
+  const RequestId first = testing::Id(1), second = testing::Id(2), attached = testing::Id(3);
+  const uint64_t first_revision = Create(first, head + std::string(20'000, 'p'));
+  const uint64_t second_revision = Replace(second, Create(second, "running"), head);
+  Create(attached, "running");
+  CrashAndReopen();
+  ASSERT_EQ(list().size(), 2u);
+  EXPECT_EQ(list()[0].value, head);
+  EXPECT_EQ(list()[0].revision, first_revision);
+  ASSERT_EQ(list(first).size(), 1u);
+  EXPECT_EQ(list(first)[0].id, second);
+
+  Replace(first, first_revision, "done");
+  Do(ExpireRecords{0, {{second, second_revision}}});
+  Reopen();
+  EXPECT_TRUE(list().empty());
+}
+
 TEST_P(RequestStoreContractTest, CreatesARecordOnlyIfNoneExists) {
   EXPECT_EQ(Get(RandomId(1)), "(none)");
   const uint64_t revision = Create(RandomId(1), "first");
