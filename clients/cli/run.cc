@@ -57,6 +57,7 @@ int RunVerb(Context* context) {
                                             {Verb::kFunctions, RunFunctions},
                                             {Verb::kCalls, RunCalls},
                                             {Verb::kOutcome, RunOutcome},
+                                            {Verb::kCancel, RunCancel},
                                             {Verb::kFaultRpc, RunFaultRpc},
                                             {Verb::kFaultLink, RunFaultLink},
                                             {Verb::kSnapshot, RunSnapshot},

@@ -4,6 +4,7 @@
 #include <chrono>
 #include <cstddef>
 #include <random>
+#include <type_traits>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -12,6 +13,7 @@
 #include "clients/cpp/request_id.h"
 #include "clients/cpp/retry.h"
 #include "clients/cpp/struct_json.h"
+#include "services/common/duration_proto.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/reasons.h"
@@ -23,7 +25,8 @@ namespace {
 constexpr uint64_t kTimeMask = (uint64_t{1} << 48) - 1;
 constexpr uint64_t kHighMask = (uint64_t{1} << 12) - 1;
 constexpr uint64_t kLowMask = (uint64_t{1} << 62) - 1;
-constexpr int kMismatchesMax = 8;  // In one attempt.
+constexpr int kMismatchesMax = 8;       // In one attempt.
+constexpr int64_t kWaitMsMax = 30'000;  // In one GetCall.
 constexpr uint64_t kStepBackMsMax = uint64_t{24} * 3600 * 1000;
 
 uint64_t WallMs() {
@@ -242,14 +245,18 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   result.server = std::move(end.node);
   result.attempts = end.attempts;
   result.elapsed_ms = environment_.time->NowMs() - started.started_ms;
-  const bool fits = response->outcome().kind_case() != rpc::v1::Outcome::KIND_NOT_SET &&
+  rpc::v1::CallState state = rpc::v1::CALL_STATE_DONE;
+  if constexpr (std::is_same_v<Response, rpc::v1::StartCallResponse>) state = response->state();
+  const bool is_pending = state == rpc::v1::CALL_STATE_QUEUED || state == rpc::v1::CALL_STATE_RUNNING;
+  const bool fits = (is_pending || response->outcome().kind_case() != rpc::v1::Outcome::KIND_NOT_SET) &&
                     response->request_id() == started.spec.request_id;
   if (result.status.ok() && !fits) {
     result.status = MakeError(absl::StatusCode::kInternal, reasons::kBadAnswer,
                               "the server's response has no outcome, or belongs to another request");
     result.outcome = CallOutcome::kUnknown;
   } else if (result.status.ok()) {
-    result.outcome = OutcomeOf(response->outcome());
+    result.state = state;
+    result.outcome = is_pending ? CallOutcome::kPending : OutcomeOf(response->outcome());
     result.answer.Swap(response->mutable_outcome());
     result.server_clock = response->clock();
     result.replayed = response->replayed();
@@ -284,6 +291,30 @@ FunctionCallResult FunctionClient::Call(absl::string_view method, google::protob
     request.mutable_clock()->set_counter(clock);
     response.Clear();
     return stub_->Call(request, plan, &response);
+  });
+  return End(started, std::move(end), &response);
+}
+
+FunctionCallResult FunctionClient::StartCall(absl::string_view method, const rpc::Json& params,
+                                             const FunctionCallOptions& call) {
+  absl::StatusOr<google::protobuf::Struct> value = StructFromJson(params);
+  if (!value.ok()) return Refused(value.status(), call);
+  return StartCall(method, *std::move(value), call);
+}
+
+FunctionCallResult FunctionClient::StartCall(absl::string_view method, google::protobuf::Struct params,
+                                             const FunctionCallOptions& call) {
+  rpc::v1::StartCallRequest request;
+  rpc::v1::StartCallResponse response;
+  Started started;
+  if (absl::Status status = Begin(method, std::move(params), call, &request, &started); !status.ok()) {
+    return Refused(std::move(status), call);
+  }
+  started.spec.method = "StartCall";
+  CallEnd end = Run(call, &request, &started, [&](uint64_t clock, const CallPlan& plan) {
+    request.mutable_clock()->set_counter(clock);
+    response.Clear();
+    return stub_->StartCall(request, plan, &response);
   });
   return End(started, std::move(end), &response);
 }
@@ -324,7 +355,8 @@ InquiryResult<Response> FunctionClient::Inquire(absl::string_view method, CallKi
   InquiryResult<Response> result;
   result.status = servers_status_;
   if (!result.ok()) return result;
-  CallSpec spec{method, kind, "", call.timeout_ms, "fault"};
+  CallSpec spec{method, kind, "", call.timeout_ms,
+                std::is_same_v<Request, rpc::v1::CancelCallRequest> ? "cancellation" : "fault"};
   CallEnd end = connection_.Call(spec, [&](size_t, uint64_t clock, int64_t timeout_ms) {
     request.mutable_clock()->set_counter(clock);
     result.response.Clear();
@@ -337,17 +369,49 @@ InquiryResult<Response> FunctionClient::Inquire(absl::string_view method, CallKi
   return result;
 }
 
+template <typename Request, typename Response>
+InquiryResult<Response> FunctionClient::InquireAbout(
+    absl::string_view request_id, absl::string_view method, CallKind kind,
+    AttemptEnd (FunctionStub::*stub_method)(const Request&, int64_t, Response*), Request request,
+    const FunctionCallOptions& call) {
+  InquiryResult<Response> refused;
+  refused.status = rpc::ParseRequestId(request_id).status();
+  if (!refused.ok()) return refused;
+  request.set_request_id(rpc::CanonicalRequestId(request_id));
+  return Inquire(method, kind, stub_method, std::move(request), call);
+}
+
 InquiryResult<rpc::v1::GetCallResponse> FunctionClient::GetCall(absl::string_view request_id,
                                                                 const FunctionCallOptions& call) {
-  const absl::StatusOr<rpc::RequestId> id = rpc::ParseRequestId(request_id);
-  if (!id.ok()) {
-    InquiryResult<rpc::v1::GetCallResponse> result;
-    result.status = id.status();
-    return result;
+  return WaitForCall(request_id, 0, call);
+}
+
+// Waits in steps that fit into an attempt, so that a dead server is noticed.
+InquiryResult<rpc::v1::GetCallResponse> FunctionClient::WaitForCall(absl::string_view request_id,
+                                                                    int64_t wait_ms,
+                                                                    const FunctionCallOptions& call) {
+  const int64_t timeout_ms = call.timeout_ms.value_or(options_.timeout_ms.value_or(INT64_MAX));
+  const int64_t step_ms = std::min({kWaitMsMax, timeout_ms / 2, options_.retry.attempt_timeout_ms / 2});
+  const int64_t started_ms = environment_.time->NowMs();
+  const auto left_ms = [&] { return wait_ms - (environment_.time->NowMs() - started_ms); };
+  for (;;) {
+    const int64_t asked_ms = environment_.time->NowMs();
+    rpc::v1::GetCallRequest request;
+    if (wait_ms > 0)
+      *request.mutable_wait() = DurationOfMs(std::max<int64_t>(1, std::min(left_ms(), step_ms)));
+    auto result = InquireAbout(request_id, "GetCall", CallKind::kRead, &FunctionStub::GetCall,
+                               std::move(request), call);
+    if (!result.ok() || result.response.state() == rpc::v1::CALL_STATE_DONE || left_ms() <= 0) return result;
+    // A server that is shutting down, or has version 1.0.0, responds without waiting.
+    const int64_t pause_ms = std::min(left_ms(), asked_ms + step_ms - environment_.time->NowMs());
+    if (pause_ms > 0) environment_.time->SleepMs(pause_ms);
   }
-  rpc::v1::GetCallRequest request;
-  request.set_request_id(rpc::CanonicalRequestId(request_id));
-  return Inquire("GetCall", CallKind::kRead, &FunctionStub::GetCall, std::move(request), call);
+}
+
+InquiryResult<rpc::v1::CancelCallResponse> FunctionClient::CancelCall(absl::string_view request_id,
+                                                                      const FunctionCallOptions& call) {
+  return InquireAbout(request_id, "CancelCall", CallKind::kRepeatableWrite, &FunctionStub::CancelCall,
+                      rpc::v1::CancelCallRequest(), call);
 }
 
 InquiryResult<rpc::v1::ListFunctionsResponse> FunctionClient::ListFunctions(const FunctionCallOptions& call) {

@@ -118,18 +118,22 @@ enum class CallOutcome {
   kFunctionFailed,  // The function has reported a failure.
   kFailed,          // The call was rejected. The function has not run and will not run.
   kUnknown,         // Unknown, possibly only for now. Look it up with the request id.
+  kPending,         // Only for StartCall: the call is durably queued, or is running.
 };
 
 struct FunctionCallResult {
   // The status of the call, not of the function: OK whenever a server has returned an outcome, even an
-  // unknown outcome. The errors are those of Result in client.h, plus INTERNAL (BAD_ANSWER).
+  // unknown outcome, or has accepted a StartCall. The errors are those of Result in client.h, plus INTERNAL
+  // (BAD_ANSWER).
   absl::Status status;
   CallOutcome outcome = CallOutcome::kFailed;
   std::string request_id;  // Also set for failed calls. An invalid id is returned unchanged.
   std::string server;      // host:port of the server that responded last, or of all servers that were tried.
   int attempts = 0;
-  int64_t elapsed_ms = 0;  // Duration of the whole call.
-  // Valid if status.ok(): a result, an error or unknown. An error includes the end of the program's output.
+  int64_t elapsed_ms = 0;                                      // Duration of the whole call.
+  rpc::v1::CallState state = rpc::v1::CALL_STATE_UNSPECIFIED;  // Valid if status.ok(). DONE unless kPending.
+  // Valid if the state is DONE: a result, an error or unknown. An error includes the end of the program's
+  // output.
   rpc::v1::Outcome answer;
   clock::v1::Timestamp server_clock;  // From the response.
   bool replayed = false;              // An earlier call or attempt has started the run.
@@ -178,10 +182,25 @@ class FunctionClient {
   FunctionCallResult CallStream(absl::string_view method, google::protobuf::Struct params,
                                 ProgressFn on_progress, const FunctionCallOptions& call = {});
 
+  // Queues a detached call, which then runs without a caller, and returns as soon as the call is durable. The
+  // outcome is kPending, unless the request id already has an outcome. status.ok() covers both cases.
+  FunctionCallResult StartCall(absl::string_view method, const rpc::Json& params,
+                               const FunctionCallOptions& call = {});
+  FunctionCallResult StartCall(absl::string_view method, google::protobuf::Struct params,
+                               const FunctionCallOptions& call = {});
+
   // Looks up a call by its request id. Fails with NOT_FOUND (REQUEST_ID_UNKNOWN) if every server says that it
   // has no record of it.
   InquiryResult<rpc::v1::GetCallResponse> GetCall(absl::string_view request_id,
                                                   const FunctionCallOptions& call = {});
+  // As GetCall, but waits until the call is done, or until wait_ms has passed. Check the state in the
+  // response. The timeout does not limit the wait, but only how long the servers may be unreachable.
+  InquiryResult<rpc::v1::GetCallResponse> WaitForCall(absl::string_view request_id, int64_t wait_ms,
+                                                      const FunctionCallOptions& call = {});
+  // Cancels a call, and returns once the cancellation is durable. A running program may still be exiting
+  // then. A finished call keeps its outcome. Fails like GetCall for an unknown id.
+  InquiryResult<rpc::v1::CancelCallResponse> CancelCall(absl::string_view request_id,
+                                                        const FunctionCallOptions& call = {});
   InquiryResult<rpc::v1::ListFunctionsResponse> ListFunctions(const FunctionCallOptions& call = {});
   // Each server has its own list and page tokens, so use a client with a single server.
   InquiryResult<rpc::v1::ListCallsResponse> ListCalls(rpc::v1::ListCallsRequest request,
@@ -220,6 +239,12 @@ class FunctionClient {
   InquiryResult<Response> Inquire(absl::string_view method, CallKind kind,
                                   AttemptEnd (FunctionStub::*stub_method)(const Request&, int64_t, Response*),
                                   Request request, const FunctionCallOptions& call);
+  // As Inquire, for a request that names a call.
+  template <typename Request, typename Response>
+  InquiryResult<Response> InquireAbout(absl::string_view request_id, absl::string_view method, CallKind kind,
+                                       AttemptEnd (FunctionStub::*stub_method)(const Request&, int64_t,
+                                                                               Response*),
+                                       Request request, const FunctionCallOptions& call);
   FunctionCallResult Refused(absl::Status status, const FunctionCallOptions& call) const;
   void RememberUnknownCall(const std::string& request_id, const std::string& store_id);
   // Returns an empty string if the request id is not in unknown_calls_.

@@ -521,6 +521,15 @@ class FunctionClientTest : public ::testing::Test {
   std::unique_ptr<FunctionClient> client_;
 };
 
+TEST_F(FunctionClientTest, RetriesAStartCallAndReportsItAsPending) {
+  network_.Add(kLost);
+  const FunctionCallResult started = client().StartCall("add", {{"a", 1}, {"b", 2}});
+  EXPECT_TRUE(started.status.ok()) << started.status;
+  EXPECT_EQ(started.outcome, CallOutcome::kPending);
+  EXPECT_EQ(started.state, rpc::v1::CALL_STATE_QUEUED);
+  EXPECT_EQ(started.attempts, 2);
+}
+
 TEST_F(FunctionClientTest, KeepsTheRequestIdAndAdvancesTheClockOnRetries) {
   network_.Add(kLost);
   network_.Add(MakeError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "stopping"));

@@ -45,6 +45,12 @@ class GrpcFunctionStub final : public FunctionStub {
                     DeadlineIn(plan.timeout_ms), response);
   }
 
+  AttemptEnd StartCall(const rpc::v1::StartCallRequest& request, const CallPlan& plan,
+                       rpc::v1::StartCallResponse* response) override {
+    return InvokeAt(plan.server, &ServerStubs::functions, &FunctionService::Stub::StartCall, request,
+                    DeadlineIn(plan.timeout_ms), response);
+  }
+
   AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
                         const ProgressFn& on_progress, rpc::v1::CallStreamResponse* response) override {
     StreamReader<rpc::v1::CallStreamResponse> reader(plan.server->functions.get(),
@@ -74,6 +80,12 @@ class GrpcFunctionStub final : public FunctionStub {
     return end;
   }
 
+  AttemptEnd CancelCall(const rpc::v1::CancelCallRequest& request, int64_t timeout_ms,
+                        rpc::v1::CancelCallResponse* response) override {
+    const ServerPool::Deadline deadline = DeadlineIn(timeout_ms);
+    return InvokeAt(router_.Search(request.request_id(), timeout_ms), &ServerStubs::functions,
+                    &FunctionService::Stub::CancelCall, request, deadline, response);
+  }
   AttemptEnd GetCall(const rpc::v1::GetCallRequest& request, int64_t timeout_ms,
                      rpc::v1::GetCallResponse* response) override {
     const ServerPool::Deadline deadline = DeadlineIn(timeout_ms);

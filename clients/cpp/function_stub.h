@@ -74,12 +74,16 @@ class FunctionStub {
 
   virtual AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                           rpc::v1::CallResponse* response) = 0;
+  virtual AttemptEnd StartCall(const rpc::v1::StartCallRequest& request, const CallPlan& plan,
+                               rpc::v1::StartCallResponse* response) = 0;
   // Stores the message with the outcome in `response`. A stream without such a message is a failure. Calls
   // on_progress on the calling thread.
   virtual AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
                                 const ProgressFn& on_progress, rpc::v1::CallStreamResponse* response) = 0;
 
-  // Asks the server that knows the request id.
+  // These two ask the server that knows the request id.
+  virtual AttemptEnd CancelCall(const rpc::v1::CancelCallRequest& request, int64_t timeout_ms,
+                                rpc::v1::CancelCallResponse* response) = 0;
   virtual AttemptEnd GetCall(const rpc::v1::GetCallRequest& request, int64_t timeout_ms,
                              rpc::v1::GetCallResponse* response) = 0;
   virtual AttemptEnd ListCalls(const rpc::v1::ListCallsRequest& request, int64_t timeout_ms,

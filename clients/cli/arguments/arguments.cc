@@ -829,6 +829,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"functions", Verb::kFunctions},
                                                                        {"calls", Verb::kCalls},
                                                                        {"outcome", Verb::kOutcome},
+                                                                       {"cancel", Verb::kCancel},
                                                                        {"fault", Verb::kFaultLink},
                                                                        {"fault rpc", Verb::kFaultRpc},
                                                                        {"snapshot", Verb::kSnapshot},

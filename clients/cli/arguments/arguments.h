@@ -119,6 +119,7 @@ enum class Verb {
   kFunctions,
   kCalls,
   kOutcome,
+  kCancel,
   kFaultRpc,
   kFaultLink,
   kSnapshot,
@@ -140,7 +141,7 @@ inline bool IsAboutKeys(Verb verb) {
 // Whether the command uses function servers (--server) instead of nodes (--node).
 inline bool IsAboutFunctions(Verb verb) {
   return verb == Verb::kCall || verb == Verb::kCalls || verb == Verb::kFunctions || verb == Verb::kOutcome ||
-         verb == Verb::kFaultRpc;
+         verb == Verb::kCancel || verb == Verb::kFaultRpc;
 }
 
 enum class OutputFormat { kTable, kJson, kRaw };

@@ -36,6 +36,12 @@ constexpr char kOutcomeFooter[] =
     "Exit codes: 0 the function succeeded, 3 the request id is unknown or no server is reachable, "
     "4 the outcome is pending or unknown, 5 the function failed.";
 
+constexpr char kCancelFooter[] =
+    "A queued call never starts. A running program gets SIGTERM, and SIGKILL 5 s later; the command waits "
+    "for it. "
+    "Exit codes: 0 the call is cancelled, 3 the call had already finished or the request id is unknown, "
+    "4 it is unknown whether the cancellation was stored.";
+
 constexpr char kFaultFooter[] =
     "Servers accept faults only with --enable-faults. The command applies to every server listed in "
     "--server.";
@@ -54,7 +60,11 @@ void AddCall(CLI::App* app, RawFunctionArguments* raw) {
   call->add_option("--retries", raw->retries, "Retry at most N times [as often as --timeout allows]")
       ->check(CLI::Range(0, kRetriesMax))
       ->type_name("N");
-  call->add_flag("--stream", raw->stream, "Show the function's progress: a bar on a terminal, lines with -v");
+  CLI::Option* stream = call->add_flag("--stream", raw->stream,
+                                       "Show the function's progress: a bar on a terminal, lines with -v");
+  call->add_flag("--detach", raw->detach,
+                 "Queue the call durably, print its request id, and do not wait for the outcome")
+      ->excludes(stream);
   call->footer(kCallFooter);
 }
 
@@ -256,7 +266,14 @@ void AddFunctionVerbs(CLI::App* app, RawFunctionArguments* raw) {
   app->add_subcommand("functions", "List the available functions");
   CLI::App* outcome = app->add_subcommand("outcome", "Show the outcome of a call");
   outcome->add_option("REQUEST_ID", raw->arguments.request_id, "The request id of the call")->required();
+  CLI::Option* wait = outcome->add_flag("--wait", raw->wait, "Wait until the call has finished");
+  outcome->add_option("--wait-max", raw->wait_max, "Stop waiting after DURATION, such as 10m [no limit]")
+      ->type_name("DURATION")
+      ->needs(wait);
   outcome->footer(kOutcomeFooter);
+  CLI::App* cancel = app->add_subcommand("cancel", "Cancel a queued or running call");
+  cancel->add_option("REQUEST_ID", raw->arguments.request_id, "The request id of the call")->required();
+  cancel->footer(kCancelFooter);
   AddFaultVerbs(app, raw);
 }
 
@@ -266,6 +283,13 @@ absl::Status CheckFunctionArguments(RawFunctionArguments* raw) {
   if (!servers.ok()) return Wrong("--server", servers.status().message());
   arguments->servers = *std::move(servers);
   if (raw->stream) arguments->form = CallForm::kStream;
+  if (raw->detach) arguments->form = CallForm::kDetached;
+  if (raw->wait) {
+    const absl::StatusOr<int64_t> wait_ms =
+        raw->wait_max.empty() ? INT64_MAX : ParseDurationMs(raw->wait_max);
+    if (!wait_ms.ok()) return Wrong("--wait-max", wait_ms.status().message());
+    arguments->wait_ms = *wait_ms;
+  }
   if (raw->retries >= 0) arguments->retries = raw->retries;
   return CheckFault(*raw, arguments);
 }

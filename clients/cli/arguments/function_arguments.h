@@ -1,4 +1,4 @@
-// Arguments of the commands for functions: call, calls, functions, outcome and fault rpc.
+// Arguments of the commands for functions: call, calls, functions, outcome, cancel and fault rpc.
 #ifndef LAMPPOST_CLIENTS_CLI_FUNCTION_ARGUMENTS_H_
 #define LAMPPOST_CLIENTS_CLI_FUNCTION_ARGUMENTS_H_
 
@@ -21,7 +21,7 @@ class App;
 
 namespace lamppost::cli {
 
-enum class CallForm { kUnary, kStream };
+enum class CallForm { kUnary, kStream, kDetached };
 enum class FaultAction { kAdd, kList, kClear };
 
 inline constexpr char kDefaultServer[] = "127.0.0.1:5000";
@@ -34,7 +34,7 @@ struct FunctionArguments {
   std::vector<Address> servers;
   std::string server_list = kDefaultServer;  // As typed.
   std::vector<std::string> security;         // Options for TLS and credentials.
-  std::string request_id;                    // For call (empty: generated) and outcome.
+  std::string request_id;                    // For call (empty: generated), outcome and cancel.
 
   std::string method;               // For call and calls.
   std::vector<std::string> params;  // For call, as typed; may name files.
@@ -42,6 +42,8 @@ struct FunctionArguments {
   std::string output;               // For call: "json", "raw", or empty for the table.
   std::optional<int> retries;       // For call. Unset: any number within the time limit.
   CallForm form = CallForm::kUnary;
+
+  int64_t wait_ms = 0;  // For outcome.
 
   std::string state;  // For calls: as from CallStateName, or empty.
   int limit = 20;     // For calls.
@@ -53,6 +55,9 @@ struct FunctionArguments {
 // The values that CLI11 fills in, before they are checked.
 struct RawFunctionArguments {
   bool stream = false;
+  bool detach = false;
+  bool wait = false;
+  std::string wait_max;
   int retries = -1;
   std::string fault_kind;  // The subcommand: "delay", …, "list" or "clear".
   std::string fault_delay;

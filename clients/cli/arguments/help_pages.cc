@@ -23,7 +23,7 @@ constexpr HelpTopic kCommandTopics[] = {
      "setup restore health status member hand-over snapshot rescue console secret tls"},
     {"Commands for conflicts", "explain conflicts"},
     {"Commands for experiments", "trace scenario fault"},
-    {"Commands for functions", "call calls functions outcome"},
+    {"Commands for functions", "call calls functions outcome cancel"},
     {"Commands for help", "completion help"}};
 
 constexpr HelpTopic kOptionTopics[] = {{"Connection", "--node --server --timeout --attempt-timeout"},
@@ -76,10 +76,12 @@ constexpr HelpExamples kHelpExamples[] = {
      "fault delay A C 5s --jitter 1s\nfault drop A C 30% --for 1m\nfault cut A C --one-way\n"
      "fault cut A witness\nfault clear"},
     {"call",
-     "call add a=1 b=2\ncall hash text=@README.md -o raw\ncall report year=2024 --stream --timeout 10m"},
+     "call add a=1 b=2\ncall hash text=@README.md -o raw\ncall report year=2024 --stream --timeout 10m\n"
+     "call deploy version=42 --detach --request-id deploy-42"},
     {"calls", "calls --state running"},
     {"functions", "--server 10.0.0.1:5000 functions"},
-    {"outcome", "outcome nightly-2026-12-18"}};
+    {"outcome", "outcome nightly-2026-12-18"},
+    {"cancel", "cancel nightly-2026-12-18"}};
 
 }  // namespace
 

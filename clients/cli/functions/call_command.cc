@@ -1,4 +1,4 @@
-// The commands call and outcome.
+// The commands call, outcome and cancel.
 #include "clients/cli/functions/call_command.h"
 
 #include <algorithm>
@@ -93,6 +93,7 @@ client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
   };
   call.on_retry_servers = arm;
   if (functions.form == CallForm::kUnary) return client->Call(functions.method, params, call);
+  if (functions.form == CallForm::kDetached) return client->StartCall(functions.method, params, call);
   ProgressLine bar(context->io(), &context->time());
   return client->CallStream(
       functions.method, params,
@@ -187,7 +188,26 @@ void ReportReplay(Context* context, const client::FunctionCallResult& result) {
                      << "; to run the function again, use another request id\n";
 }
 
+// Prints only the request id on stdout, whatever the state is, so that a script can repeat the command.
+int ReportDetached(Context* context, const client::FunctionCallResult& result) {
+  if (context->arguments().format == OutputFormat::kJson) {
+    const Json json = {{"request_id", result.request_id}, {"state", rpc::v1::CallState_Name(result.state)},
+                       {"replayed", result.replayed},     {"attempts", result.attempts},
+                       {"server", result.server},         {"clock", TimestampJson(result.server_clock)}};
+    context->Print(TerminalJson(json) + "\n");
+    return kExitDone;
+  }
+  context->Print(result.request_id + "\n");
+  if (result.ran_before) {
+    *context->io().err << "replayed: the call with this request id is already " << EnumWord(result.state)
+                       << "; to run the function again, use another request id\n";
+  }
+  return kExitDone;
+}
+
 int ReportCall(Context* context, const client::FunctionCallResult& result, const rpc::Json& params) {
+  if (result.status.ok() && context->arguments().functions.form == CallForm::kDetached)
+    return ReportDetached(context, result);
   Failure failure;
   if (result.status.ok()) {
     const int exit_code = PrintOutcome(context, result.answer, CallJson(result));
@@ -208,8 +228,9 @@ using StoredCall = client::InquiryResult<rpc::v1::GetCallResponse>;
 StoredCall FindCall(Context* context) {
   constexpr int kAttemptsMax = 3;  // So that one dead server of several does not use up the timeout.
   const FunctionArguments& functions = context->arguments().functions;
-  return context->MakeFunctionClient(functions.servers, functions.servers.size() == 1 ? 0 : kAttemptsMax)
-      ->GetCall(functions.request_id, {context->RemainingMs()});
+  const bool keeps_trying = functions.servers.size() == 1 || functions.wait_ms > 0;
+  return context->MakeFunctionClient(functions.servers, keeps_trying ? 0 : kAttemptsMax)
+      ->WaitForCall(functions.request_id, functions.wait_ms, {context->RemainingMs()});
 }
 
 int ReportUnfinished(Context* context, const StoredCall& stored) {
@@ -218,7 +239,32 @@ int ReportUnfinished(Context* context, const StoredCall& stored) {
     return kExitUnknown;
   }
   context->Print(FormatUnfinished(stored.response));
+  *context->io().err << FormatOutputEnds("the program's", stored.response.output(),
+                                         stored.response.error_output());
   return kExitUnknown;
+}
+
+// Reports the state of a call whose cancellation is stored, or came too late.
+int ReportCancelled(Context* context, const StoredCall& stored) {
+  const rpc::v1::Outcome& outcome = stored.response.outcome();
+  const std::string& reason = outcome.error().reason();
+  const bool is_done = stored.response.state() == rpc::v1::CALL_STATE_DONE;
+  if (is_done && reason != reasons::kCancelled && reason != reasons::kCancelledBeforeStart) {
+    Failure failure{MakeError(absl::StatusCode::kFailedPrecondition, reasons::kCallFinished,
+                              "the call was not cancelled, because it had already finished"),
+                    client::Outcome::kFailed, stored.response.request_id()};
+    failure.hint = "run 'lamppost outcome' with this request id to see its outcome";
+    return context->Report(failure);
+  }
+  if (context->arguments().format == OutputFormat::kJson) {
+    context->Print(TerminalJson(StoredCallJson(stored.response, stored.server)) + "\n");
+  } else if (!is_done) {
+    context->Print("cancelled; the program is still exiting\n");
+  } else {
+    context->Print(reason == reasons::kCancelled ? "cancelled after it had started\n"
+                                                 : "cancelled before it started\n");
+  }
+  return kExitDone;
 }
 
 }  // namespace
@@ -254,6 +300,34 @@ int RunOutcome(Context* context) {
   const int exit_code = PrintOutcome(context, outcome, StoredCallJson(stored.response, stored.server));
   if (exit_code != kExitUnknown) return exit_code;
   return context->Report(UnknownOutcomeFailure(outcome, functions.request_id));
+}
+
+int RunCancel(Context* context) {
+  constexpr int64_t kExitWaitMs = 10'000;  // Longer than a program's grace period.
+  const FunctionArguments& functions = context->arguments().functions;
+  if (absl::StatusOr<rpc::RequestId> id = rpc::ParseRequestId(functions.request_id); !id.ok()) {
+    return context->ReportUsage(id.status().message());
+  }
+  const auto client = context->MakeFunctionClient(functions.servers);
+  const auto cancelled = client->CancelCall(functions.request_id, {context->RemainingMs()});
+  if (!cancelled.ok()) {
+    Failure failure{cancelled.status, cancelled.outcome, functions.request_id};
+    failure.server = cancelled.server;
+    return context->Report(failure);
+  }
+  if (!cancelled.response.has_outcome()) {
+    const int64_t wait_ms = std::min(kExitWaitMs, context->RemainingMs().value_or(kExitWaitMs));
+    const StoredCall stored = client->WaitForCall(functions.request_id, wait_ms, {context->RemainingMs()});
+    if (stored.ok()) return ReportCancelled(context, stored);
+  }
+  StoredCall stored;
+  stored.server = cancelled.server;
+  *stored.response.mutable_clock() = cancelled.response.clock();
+  stored.response.set_request_id(cancelled.response.request_id());
+  stored.response.set_state(cancelled.response.state());
+  stored.response.set_method(cancelled.response.method());
+  if (cancelled.response.has_outcome()) *stored.response.mutable_outcome() = cancelled.response.outcome();
+  return ReportCancelled(context, stored);
 }
 
 namespace {
@@ -348,6 +422,8 @@ Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view 
                  {"server", std::string(server)},
                  {"clock", TimestampJson(response.clock())}};
   if (response.has_progress()) object["progress"] = ProgressJson(response.progress());
+  if (!response.output().empty()) object["output"] = response.output();
+  if (!response.error_output().empty()) object["error_output"] = response.error_output();
   if (response.has_outcome()) {
     object["outcome"] = OutcomeJson(response.outcome());
     AddRun(response.outcome(), &object);
@@ -377,6 +453,7 @@ std::string RetryCommand(const FunctionArguments& arguments, const rpc::Json& pa
     return absl::StartsWith(word, "-") && word != "-";
   });
   words.push_back("call");
+  if (arguments.form == CallForm::kDetached) words.push_back("--detach");
   if (!needs_separator) words.insert(words.end(), operands.begin(), operands.end());
   if (absl::StartsWith(request_id, "-")) {
     words.push_back(absl::StrCat("--request-id=", request_id));

@@ -10,6 +10,7 @@ int RunCall(Context* context);
 int RunFunctions(Context* context);
 int RunCalls(Context* context);
 int RunOutcome(Context* context);
+int RunCancel(Context* context);
 int RunFaultRpc(Context* context);
 
 }  // namespace lamppost::cli

@@ -75,6 +75,15 @@ class FakeFunctionStub final : public FunctionStub {
     on_progress(progress);
     return Answer(request, response);
   }
+  AttemptEnd StartCall(const rpc::v1::StartCallRequest& request, const CallPlan&,
+                       rpc::v1::StartCallResponse* response) override {
+    response->set_request_id(request.request_id());
+    response->set_state(rpc::v1::CALL_STATE_QUEUED);
+    return Respond();
+  }
+  AttemptEnd CancelCall(const rpc::v1::CancelCallRequest&, int64_t, rpc::v1::CancelCallResponse*) override {
+    return Respond();
+  }
   AttemptEnd GetCall(const rpc::v1::GetCallRequest&, int64_t, rpc::v1::GetCallResponse* response) override {
     response->set_state(rpc::v1::CALL_STATE_DONE);
     return Respond();
