@@ -11,6 +11,7 @@ Only the names in __all__, their members without an underscore, and the generate
 """
 
 from lamppost._client import (
+    CallStatus,
     Changed,
     Changes,
     Client,
@@ -38,6 +39,7 @@ from lamppost.errors import (
 )
 
 __all__ = [
+    "CallStatus",
     "Changed",
     "Changes",
     "Client",

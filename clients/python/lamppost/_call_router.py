@@ -47,9 +47,9 @@ class CallRouter:
         # The stores of the latest calls with an unknown outcome, by request id.
         self._unknown_calls: Dict[str, str] = {}
 
-    def call(self, request: rpc.CallRequest) -> rpc.CallResponse:
-        """Like Connection.call_method."""
-        call = _Call(self._connection, request, self._unknown_calls.get(request.request_id, ""))
+    def call(self, method: str, request: Any) -> Any:
+        """Like Connection.call_method, for Call and StartCall."""
+        call = _Call(self._connection, method, request, self._unknown_calls.get(request.request_id, ""))
         try:
             response = self._connection.call(Kind.FUNCTION, request, call.send)
         except OutcomeUnknown:
@@ -57,6 +57,13 @@ class CallRouter:
             raise
         if response.outcome.HasField("unknown"):
             self._remember(request.request_id, request.request_store_id)
+        self._connection.observe(response.clock.counter)
+        return response
+
+    def look_up(self, method: str, kind: Kind, request: Any) -> Any:
+        """Like Connection.call_method, for GetCall and CancelCall. They go to the store that knows the request id."""
+        call = _Call(self._connection, method, request, self._unknown_calls.get(request.request_id, ""))
+        response = self._connection.call(kind, request, call.send)
         self._connection.observe(response.clock.counter)
         return response
 
@@ -70,16 +77,17 @@ class CallRouter:
 class _Call:
     """The attempts of one call."""
 
-    def __init__(self, connection: Connection, request: rpc.CallRequest, store_id: str) -> None:
+    def __init__(self, connection: Connection, method: str, request: Any, store_id: str) -> None:
         self.store_id = store_id  # The store in which the call may have run; "" if it is unknown.
         self._connection = connection
         self._servers = connection.servers
+        self._method = _METHODS[method]
         self._request = request
         self._has_callers_id = self._may_have_run = bool(request.request_id)
         self._sent_to = None  # The server of the latest attempt that may have run.
         self._until = 0.0  # The end of the current attempt, by time.monotonic.
 
-    def send(self, server: Server, link: Link, timeout_s: float) -> rpc.CallResponse:
+    def send(self, server: Server, link: Link, timeout_s: float) -> Any:
         self._until = time.monotonic() + timeout_s
         members = self._members_of(server) if self._has_callers_id else [server]
         if members == [server]:
@@ -96,7 +104,7 @@ class _Call:
         # NoFunctions would claim that the call cannot have run at any address of the name.
         raise min(failures, key=lambda failure: isinstance(failure, NoFunctions))
 
-    def _send_to(self, server: Server, link: Link) -> rpc.CallResponse:
+    def _send_to(self, server: Server, link: Link) -> Any:
         try:
             return self._send_until_accepted(server, link)
         except (OtherStore, StoreReplaced):
@@ -104,13 +112,17 @@ class _Call:
                 server.retire(link)  # Behind a load balancer, a new connection may lead to the right store.
             raise
 
-    def _send_until_accepted(self, server: Server, link: Link) -> rpc.CallResponse:
+    def _send_until_accepted(self, server: Server, link: Link) -> Any:
         """A server with another store rejects the call without any effect, so the same attempt sends the call again.
 
         After one rejection, the server probably has a new store, so the call chooses its store again. After more, a
         load balancer probably chooses a server for each request. Asking again could then name the wrong store every
         time, so the call keeps its choice until that store's turn comes.
         """
+        if not hasattr(self._request, "request_store_id"):  # A lookup cannot start a run, so it names no store.
+            self._choose_store(server, link)
+            with _naming_wrong_server(server):
+                return link.call(self._method, self._request, self._remaining_s())
         for rejections in range(_REJECTIONS_MAX):
             if rejections <= 1:
                 self._request.request_store_id = self._choose_store(server, link)
@@ -118,7 +130,7 @@ class _Call:
                 self._request.clock.counter = self._connection.tick()
             try:
                 with _naming_wrong_server(server):
-                    return link.call_slow(_METHODS["Call"], self._request, self._remaining_s())
+                    return link.call_slow(self._method, self._request, self._remaining_s())
             except Failure as failure:
                 if failure.reason != REQUEST_STORE_MISMATCH:
                     if failure.may_have_had_effect or self._must_find_store(server):

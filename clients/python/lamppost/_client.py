@@ -29,7 +29,10 @@ Value = Union[str, bytes, Mapping[str, FieldValue], AbstractSet[str]]
 _log = logging.getLogger("lamppost")
 
 _FOREVER_S = 1e9
+_WAIT_STEP_S = 1.0  # Of one GetCall, which must end well within the limit of a read attempt.
 _EXACT_INTEGER_MAX = 2**53  # The numbers of functions are doubles.
+# After these errors, no attempt of a cancellation can have had an effect.
+_NOT_CANCELLED = ("REQUEST_ID_UNKNOWN", "REQUEST_ID_INVALID", "ROLE_MISSING")
 
 _STORE_METHODS = {**admin_service_pb2.DESCRIPTOR.services_by_name["AdminService"].methods_by_name, **KV_METHODS}
 
@@ -66,6 +69,19 @@ class Entry(NamedTuple):
     key: str
     value: Optional[ReadValue]
     version: Version
+
+
+class CallStatus(NamedTuple):
+    """The state of a function call, and its outcome once it is done."""
+
+    state: str  # "QUEUED", "RUNNING", "INTERRUPTED" or "DONE".
+    method: str
+    outcome: Optional[str]  # "result", "error" or "unknown"; None until the call is done.
+    result: Any
+    reason: str  # Of an error or an unknown outcome, such as "CANCELLED_BEFORE_START".
+    message: str
+    output: str  # The end of the program's standard output; during a run, only from the server that runs it.
+    error_output: str
 
 
 class Changes(List[Entry]):
@@ -562,12 +578,8 @@ class Client:
         If the function may run longer than timeout_s, create the Client with a larger timeout_s. Raises ValueError for
         an integer beyond 2**53. Logs a warning if the server has killed processes that outlived the function's program.
         """
-        _check_integers(dict(params or {}))
-        request = rpc.CallRequest(method=method, request_id=request_id)
-        json_format.ParseDict(dict(params or {}), request.params)
-        if _from_json(request.params) != dict(params or {}):
-            raise ValueError("the params are not JSON: use text keys, and lists instead of tuples")
-        outcome = self._router.call(request).outcome
+        request = _with_params(rpc.CallRequest(method=method, request_id=request_id), params)
+        outcome = self._router.call("Call", request).outcome
         if outcome.killed_processes:
             _log.warning(
                 "call %s of %r: the server killed %d of the program's processes that were still running after the "
@@ -586,6 +598,48 @@ class Client:
             unknown.output, unknown.error_output = outcome.output, outcome.error_output
             raise unknown
         return _from_json(outcome.result)
+
+    def start_call(self, method: str, params: Optional[Mapping[str, Any]] = None, *, request_id: str = "") -> str:
+        """Queues a detached call, and returns its request id as soon as the call is durable.
+
+        The function then runs without a caller, at most once per request id. get_call returns its outcome.
+        """
+        request = _with_params(rpc.StartCallRequest(method=method, request_id=request_id), params)
+        return self._router.call("StartCall", request).request_id
+
+    def get_call(self, request_id: str, *, wait_s: float = 0) -> CallStatus:
+        """Returns the status of a call, after waiting up to wait_s (which may be math.inf) for its outcome.
+
+        timeout_s does not limit the wait, but only how long the servers may be unreachable. Raises NotDone with the
+        reason REQUEST_ID_UNKNOWN if no server knows the id.
+        """
+        until = time.monotonic() + wait_s
+        while True:
+            asked_at = time.monotonic()
+            step_s = max(0.0, min(until - asked_at, _WAIT_STEP_S, self._functions.timeout_s / 2))
+            request = rpc.GetCallRequest(request_id=request_id)
+            request.wait.FromMilliseconds(math.ceil(step_s * 1000))
+            response = self._router.look_up("GetCall", Kind.READ, request)
+            if response.state == rpc.CALL_STATE_DONE or time.monotonic() >= until:
+                return _call_status(response)
+            # A server that is shutting down, or has version 1.0.0, responds without waiting.
+            time.sleep(max(0.0, asked_at + step_s - time.monotonic()))
+
+    def cancel_call(self, request_id: str) -> CallStatus:
+        """Cancels a call, and returns its status once the cancellation is durable.
+
+        A queued call never starts. A running program gets SIGTERM, and the state is RUNNING until it has exited. A
+        finished call keeps its outcome. An unknown id raises NotDone with the reason REQUEST_ID_UNKNOWN.
+        """
+        if not request_id:
+            raise ValueError("the request id is empty")
+        request = rpc.CancelCallRequest(request_id=request_id)
+        try:
+            return _call_status(self._router.look_up("CancelCall", Kind.FUNCTION, request))
+        except OutcomeUnknown as error:
+            if error.reason not in _NOT_CANCELLED:
+                raise
+            raise NotDone(str(error.__cause__), error.reason, request_id) from error.__cause__
 
     def _write(self, method: str, request: Any, session: Optional[Session], request_id: str = "", node: str = "") -> Any:
         request.request_id = request_id
@@ -735,6 +789,31 @@ def _version(version: Any) -> Version:
 
 def _version_if_changed(response: Any) -> Optional[Version]:
     return _version(response.version) if response.HasField("version") else None
+
+
+def _call_status(response: Any) -> CallStatus:
+    outcome = response.outcome
+    kind = outcome.WhichOneof("kind")
+    is_unknown = kind == "unknown"
+    printed = outcome if kind or not hasattr(response, "output") else response
+    return CallStatus(
+        state=_name_of(rpc.CallState, response.state),
+        method=response.method,
+        outcome=kind,
+        result=_from_json(outcome.result) if kind == "result" else None,
+        reason=_name_of(rpc.UnknownOutcomeReason, outcome.unknown.reason) if is_unknown else outcome.error.reason,
+        message=outcome.unknown.message if is_unknown else outcome.error.message,
+        output=printed.output,
+        error_output=printed.error_output,
+    )
+
+
+def _with_params(request: Any, params: Optional[Mapping[str, Any]]) -> Any:
+    _check_integers(dict(params or {}))
+    json_format.ParseDict(dict(params or {}), request.params)
+    if _from_json(request.params) != dict(params or {}):
+        raise ValueError("the params are not JSON: use text keys, and lists instead of tuples")
+    return request
 
 
 def _check_integers(value: Any) -> None:

@@ -419,6 +419,29 @@ class FunctionsTest(ServerTest):
             self.client.call("add", {"a": 3, "b": 4}, request_id="first")
         self.assertEqual(caught.exception.reason, "REQUEST_ID_REUSED")
 
+    def test_detaches_awaits_and_cancels_calls(self):
+        request_id = self.client.start_call("add", {"a": 1, "b": 2})
+        status = self.client.get_call(request_id, wait_s=math.inf)
+        self.assertEqual((status.state, status.method, status.outcome, status.result), ("DONE", "add", "result", 3))
+        self.assertEqual(self.client.cancel_call(request_id), status)
+
+        self.client.start_call("sleep", {"ms": 25_000}, request_id="nap")
+        self.assertEqual(self.client.get_call("nap", wait_s=0.05).state, "RUNNING")
+        self.client.cancel_call("nap")
+        self.assertRegex(self.client.get_call("nap", wait_s=math.inf).reason, "^CANCELLED")
+        for method in self.client.get_call, self.client.cancel_call:
+            with self.assertRaises(lamppost.NotDone) as caught:
+                method("unused")
+            self.assertEqual(caught.exception.reason, "REQUEST_ID_UNKNOWN")
+
+    def test_lookups_find_the_server_that_knows_the_call(self):
+        other = self.start(FunctionServer())
+        self.client.start_call("sleep", {"ms": 25_000}, request_id="nap")
+        for addresses in itertools.permutations([other.address, self.server.address]):
+            client = self.make_client(servers=list(addresses))
+            self.assertEqual(client.get_call("nap").method, "sleep")
+            self.assertEqual(client.cancel_call("nap").method, "sleep")
+
     def test_no_number_changes_silently(self):
         for number in (2**53 + 1, 2**60, -(10**400)):
             with self.assertRaisesRegex(ValueError, "as text"):
