@@ -278,6 +278,8 @@ def tour_functions(observer):
         run(server, "call", "add", '{"a":1,"b":2}', "--request-id", "sum")
         run(server, "call", "sleep", '{"ms":0,"fail":"on purpose"}', case="failed function")
         run(server, "outcome", "sum")
+        run(server, "call", "sleep", '{"ms":10000}', "--detach", "--request-id", "detached")
+        run(server, "cancel", "detached")
         run(server, "calls")
         for command, *words in ["delay", "1ms"], ["fail-before"], ["lose-reply"], ["crash"], ["list"], ["clear"]:
             run(server, f"fault rpc {command}", *words)

@@ -92,7 +92,7 @@ void CheckEngine(absl::string_view text) {
     FUZZ_CHECK(server.HasReply(caller) && ErrorReason(server.ReplyOf(caller).status()) == "DATA_CORRUPT",
                "a call with a damaged record was not rejected");
   }
-  const bool may_run = IsRecord(record, rpc::Record::State::kRunning) &&
+  const bool may_run = IsRecord(record, rpc::Record::State::kRunning) && !record->detached &&
                        record->repeat == rpc::Repeat::kIdempotent && record->owner != "B";
   FUZZ_CHECK(may_run || server.starts().empty(), "a record started a function that must not run again");
   FUZZ_CHECK(table.records().count(kId) == 1, "a call removed a record");
@@ -102,6 +102,21 @@ void CheckEngine(absl::string_view text) {
   const bool done = IsRecord(record, rpc::Record::State::kDone);
   if (done && reply.ok())
     FUZZ_CHECK(reply->outcome == record->outcome, "the reply differs from the stored outcome");
+}
+
+// Checks a server that finds the record at its start, and a cancellation.
+void CheckAdoption(absl::string_view text) {
+  const absl::StatusOr<rpc::Record> record = rpc::DecodeRecord(text);
+  rpc::RecordTable table;
+  table.Apply(rpc::CreateRecord{kId, std::string(text)});
+  rpc::EngineOptions options;
+  options.store_kind = rpc::StoreKind::kLocal;
+  EngineServer server(&table, "B", options);
+  server.Pass(1000);
+  FUZZ_CHECK(server.starts().empty() || (record.ok() && record->detached),
+             "adopted a call that is not detached");
+  const absl::StatusOr<rpc::CallInfo> info = server.LookReplyOf(server.Cancel(kId));
+  FUZZ_CHECK(record.ok() || ErrorReason(info.status()) == "DATA_CORRUPT", "cancelled a damaged record");
 }
 
 // Operations of most kinds, to be applied in this order.
@@ -114,6 +129,7 @@ std::vector<rpc::StoreOperation> Operations() {
           rpc::ReplaceRecord{other, 1, "d"},
           rpc::ScanRecords{std::nullopt, 2},
           rpc::ScanRecords{kId, 100},
+          rpc::ScanRecords{std::nullopt, 100, rpc::ScanRecords::Scope::kDetached},
           rpc::ExpireRecords{kWallMs - 1, {{kId, 1}, {other, 2}}},
           rpc::FindOwner{"me"},
           rpc::ReserveClock{1000},
@@ -222,6 +238,7 @@ FUZZ_TARGET(call_records) {
     case 0:
       fuzz::CheckText(input.rest());
       fuzz::CheckEngine(input.rest());
+      fuzz::CheckAdoption(input.rest());
       break;
     case 1:
       fuzz::CheckStore(&input);

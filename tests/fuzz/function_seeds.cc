@@ -76,6 +76,15 @@ void AddTextSeeds(std::vector<Seed>* seeds) {
   rpc::Record running = RecordOf(rpc::Record::State::kRunning);
   running.repeat = rpc::Repeat::kIdempotent;
   seeds->push_back({"call_records", "running", Bytes({0}) + Encode(running)});
+  rpc::Record detached = running;
+  detached.detached = rpc::Detachment{"deploy-42", 7, "C", "{}"};
+  detached.interruptions = 1;
+  seeds->push_back({"call_records", "started", Bytes({0}) + Encode(detached)});
+  detached.state = rpc::Record::State::kQueued;
+  seeds->push_back({"call_records", "queued", Bytes({0}) + Encode(detached)});
+  rpc::Record cancelled = RecordOf(rpc::Record::State::kRunning);
+  cancelled.is_cancelled = true;
+  seeds->push_back({"call_records", "cancelled", Bytes({0}) + Encode(cancelled)});
   rpc::Record done = RecordOf(rpc::Record::State::kDone);
   done.outcome.started = done.started;
   done.outcome.finished = {6, done.started.origin};
@@ -245,6 +254,9 @@ void AddCommandSeeds(std::vector<Seed>* seeds) {
        Words({"fault", "rpc", "delay", "2s", "--method", "f", "--times", "3", "--probability", "0.5"})});
   seeds->push_back({"arguments", "finding_no_delay", Words({"fault", "rpc", "delay", ""})});
   seeds->push_back({"arguments", "outcome", Words({"outcome", rpc::ToString(kSeedId), "-o", "json"})});
+  seeds->push_back({"arguments", "wait", Words({"outcome", "deploy-42", "--wait", "--wait-max", "10m"})});
+  seeds->push_back({"arguments", "cancel", Words({"cancel", "deploy-42"})});
+  seeds->push_back({"call_params", "detach", Words({"call", "f", "a=1", "--detach"})});
   seeds->push_back({"call_params", "members",
                     Words({"--server", servers, "--timeout", "1m30s", "call", "f", "a=1", "b=it's $5",
                            "c=@@x", "d=[1,{\"e\":null}]", "f=\x1b\\\xc2\x9b"})});

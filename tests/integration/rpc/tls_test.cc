@@ -96,6 +96,16 @@ TEST_F(RpcTls, TheRoleForOneFunctionReadsOnlyTheOutcomesOfThatFunction) {
     EXPECT_THAT(Run(user, {"outcome", "echoed"}).out, HasSubstr("swordfish")) << user;
 }
 
+TEST_F(RpcTls, CancellingNeedsTheRoleToCallTheFunction) {
+  const std::vector<std::string> detach = {"call", "sleep", "ms=25000", "--detach", "--request-id", "nap"};
+  EXPECT_THAT(Run("adder", detach).err, HasSubstr("PERMISSION_DENIED/ROLE_MISSING"));
+  ASSERT_EQ(Run("all", detach).exit_code, 0);
+  for (const std::string user : {"reader", "adder"})
+    EXPECT_THAT(Run(user, {"cancel", "nap"}).err, HasSubstr("PERMISSION_DENIED/ROLE_MISSING")) << user;
+  EXPECT_THAT(Run("reader", {"outcome", "nap"}).out, HasSubstr("running"));
+  EXPECT_EQ(Run("all", {"cancel", "nap"}).exit_code, 0);
+}
+
 TEST_F(RpcTls, RejectsUnauthenticatedCallersOfAllMethods) {
   const auto channel = ChannelWith(tls_.WithCertificate(""));
   for (const std::string& method : Methods()) {
@@ -107,7 +117,9 @@ TEST_F(RpcTls, RejectsUnauthenticatedCallersOfAllMethods) {
   // A node may read, but not call functions.
   const auto node = ChannelWith(tls_.WithCertificate("node-A"));
   for (const std::string& method : Methods()) {
-    const bool is_read = absl::EndsWith(method, "/GetCall") || absl::EndsWith(method, "/ListFunctions");
+    // The role for CancelCall depends on the call, so a request without an id is only invalid.
+    const bool is_read = absl::EndsWith(method, "/GetCall") || absl::EndsWith(method, "/CancelCall") ||
+                         absl::EndsWith(method, "/ListFunctions");
     EXPECT_EQ(HasAccess(CallAny(node, method).status), is_read) << method;
   }
 }
