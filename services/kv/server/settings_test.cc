@@ -185,7 +185,8 @@ TEST(Shape, IsAPairWithItsOptionAWitnessOrARedisPort) {
 
 TEST(Pair, HasAShorterDefaultTimeoutWithAWitness) {
   const FailoverOptions without = ParseValid({"--id", "A", "--pair"}).failover.value();
-  const FailoverOptions with = ParseValid({"--id", "A", "--witness", "127.0.0.1:8002"}).failover.value();
+  const FailoverOptions with =
+      ParseValid({"--id", "A", "--peers", "b:1", "--witness", "w:1"}).failover.value();
   EXPECT_EQ(without.timeout_ms, 2000u);
   EXPECT_EQ(with.timeout_ms, 1000u);
   EXPECT_EQ(with.witness_write_ms(), without.witness_write_ms());
