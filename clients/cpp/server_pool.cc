@@ -37,9 +37,10 @@ grpc::ChannelArguments ServerArguments() {
 
 absl::Status ExplainMissingMethod(absl::Status status, absl::string_view server) {
   if (!absl::IsUnimplemented(status) || !IsUnanswered(status)) return status;
-  return absl::UnimplementedError(absl::StrCat(
-      "the server at ", server,
-      " is not a lamppost-rpc; a key-value node has no functions, so use the address of a function server"));
+  return absl::UnimplementedError(
+      absl::StrCat("the server at ", server,
+                   " is not a lamppost-rpc; a key-value node has no functions, so use the address of a "
+                   "function server (of release 1.1 or later, to detach or cancel a call)"));
 }
 
 ServerStubs::ServerStubs(const std::shared_ptr<grpc::Channel>& channel_in, Address address_in,

@@ -196,5 +196,6 @@ class NoFunctions(Failure):
     is_temporary = False
 
     def __init__(self, address: str) -> None:
-        message = f"the server at {address} is not a lamppost-rpc; pass key-value nodes as nodes=…, not as servers=…"
+        message = (f"the server at {address} is not a lamppost-rpc, or is too old for this call; "
+                   "pass key-value nodes as nodes=…, not as servers=…")
         super().__init__(Code.UNIMPLEMENTED, message, was_sent=False)

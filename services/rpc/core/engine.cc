@@ -258,6 +258,7 @@ void Engine::Admit(CallerId caller, Request arrived, const Times& now) {
   const absl::Status too_old =
       absl::IsFailedPrecondition(status) ? std::exchange(status, {}) : absl::OkStatus();
   if (status.ok() && !kept_place) status = CheckCapacity(arrived.params_bytes);
+  if (status.ok() && !kept_place && arrived.input.mode == CallMode::kDetached) status = CheckBacklog(arrived);
   if (!status.ok()) return Refuse(caller, arrived, status);
   arrived.function = registry_->Find(arrived.input.method);
   arrived.is_too_old = !too_old.ok();
@@ -301,6 +302,17 @@ absl::Status Engine::CheckCapacity(size_t params_bytes) const {
     return Overloaded("too many calls are in progress");
   }
   return absl::OkStatus();
+}
+
+// Detached calls never leave the queue on their own. So they may not take the last quarter of the capacity,
+// or one function's backlog could block the calls of all other functions.
+absl::Status Engine::CheckBacklog(const Request& arrived) const {
+  if (requests_.size() < options_.requests_max - options_.requests_max / 4 &&
+      requests_.params_bytes() + arrived.params_bytes <=
+          options_.params_bytes_max - options_.params_bytes_max / 4) {
+    return absl::OkStatus();
+  }
+  return Overloaded("too many calls are queued to accept another detached call");
 }
 
 // Returns why this call may not start a new run, or OK. The error is sent only if the store has no outcome
@@ -489,7 +501,10 @@ bool Engine::PrepareDetachedRun(Request* request, const Times& now) {
       function == nullptr ? registry_->UnknownError(request->input.method) : absl::OkStatus();
   if (status.ok() && function != request->function) status = function->params->Check(request->input.params);
   if (!status.ok()) {
-    if (!GiveUpIfOverdue(request, status.message(), now)) Postpone(request, now);
+    // The function may be fixed before a slot is free, so the time limit must not begin earlier.
+    const size_t slots_max = request->function == nullptr ? 1 : request->function->spec.concurrency_max;
+    const bool has_turn = queue_.taken(request->input.method) < slots_max;
+    if (has_turn && !GiveUpIfOverdue(request, status.message(), now)) Postpone(request, now);
     return false;
   }
   request->function = function;

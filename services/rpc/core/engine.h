@@ -168,6 +168,7 @@ class Engine : private Records::Listener, private Adopter::Listener {
   absl::Status CheckMode(const Request& arrived) const;
   absl::Status CheckAge(const RequestId& id, const Times& now) const;
   absl::Status CheckCapacity(size_t params_bytes) const;
+  absl::Status CheckBacklog(const Request& arrived) const;
   absl::Status CheckNewCall(const Request& request) const;
   void Join(Request* request, CallerId caller, CallMode mode, const Times& now);
   void Refuse(CallerId caller, const Request& arrived, const absl::Status& status);

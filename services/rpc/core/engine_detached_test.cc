@@ -140,6 +140,29 @@ TEST_F(DetachedTest, FailsTheQueueOnceItsFunctionHasBeenMissingForAMinute) {
   EXPECT_EQ(StoredReason(3), "NOT_EXECUTABLE");
 }
 
+TEST_F(DetachedTest, AMissingFunctionFailsNoCallBeforeItsTurn) {
+  for (uint8_t i = 1; i <= 3; ++i) server_->Start(Nth(i), "serial");
+  server_->engine()->SetRegistry(std::make_shared<Registry>());
+  server_->Cancel(Nth(3));
+  server_->Pass(61'000);
+  EXPECT_TRUE(IsDetached(Stored(2)));
+}
+
+TEST_F(DetachedTest, ABacklogAndItsWaitersLeaveRoomForOtherCallsAndCancellations) {
+  EngineOptions options = With(StoreKind::kLocal);
+  options.requests_max = 4;
+  RecordTable table;
+  Server server(&table, "T", options);
+  for (uint8_t i = 1; i <= 3; ++i) server.Start(Nth(i), "serial");
+  EXPECT_EQ(ErrorReason(server.ReplyOf(server.Start(Nth(4), "serial")).status()), "OVERLOADED");
+  server.Call(Nth(5), "once");
+  server.Settle();
+  EXPECT_EQ(server.starts().size(), 2u);
+  for (int i = 0; i < 4; ++i) server.Look({Nth(2), LookInput::Action::kRead, UINT64_MAX});
+  server.Cancel(Nth(3));
+  EXPECT_EQ(DecodeRecord(table.records().at(Nth(3)).value)->outcome.error.reason, "CANCELLED_BEFORE_START");
+}
+
 TEST_F(DetachedTest, TriesAgainIfTheProgramCannotStart) {
   server_->Start(Nth(1), "once");
   server_->FinishNotStarted(server_->last_run());

@@ -25,7 +25,9 @@ CallInfo InfoOf(CallInfo::State state, const std::string& method) {
 }  // namespace
 
 void Lookups::Look(CallerId caller, LookInput input, const Times& now) {
-  if (lookups_.size() >= parts_.options->requests_max) {
+  // Reads that wait for an outcome can stay for hours, so they must leave room for cancellations.
+  const bool may_stay = input.action == LookInput::Action::kRead && input.wait_ms > 0;
+  if (lookups_.size() >= parts_.options->requests_max * (may_stay ? 1 : 2)) {
     return Reply(caller, Overloaded("too many GetCall and CancelCall requests are in progress"));
   }
   const uint64_t until_ms = now.steady_ms + std::min(input.wait_ms, kNeverMs - now.steady_ms);
