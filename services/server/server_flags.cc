@@ -37,6 +37,13 @@ std::optional<uint64_t> DrainMsOf(const std::string& text) {
   return absl::ToInt64Milliseconds(timeout);
 }
 
+// Returns LAMPPOST_KV_ for lamppost-kv, and LAMPPOST_KV_DATA_DIR for its --data-dir.
+std::string VariableName(absl::string_view words) {
+  std::string name(words);
+  for (char& c : name) c = c == '-' ? '_' : absl::ascii_toupper(static_cast<unsigned char>(c));
+  return name;
+}
+
 // Serving metrics beyond this machine requires an explicit option, because there is no access control.
 absl::Status CheckMetricsFlags(const ServerFlags& flags, ServerSettings* settings) {
   if (flags.metrics_port < 0) {
@@ -63,6 +70,11 @@ absl::Status CheckListenFlags(const ServerFlags& flags, PlainText plain_text, ab
   const bool is_tls = !flags.tls.empty();
   const bool is_remote = is_tls || flags.insecure || plain_text == PlainText::kRequested;
   if (host.empty()) host = is_remote ? "0.0.0.0" : "localhost";
+  if (flags.listen.empty() && !is_remote) {
+    settings->listen_hint = absl::StrCat(
+        "clients outside this host or container cannot connect; set --secret-file for TLS, or --insecure (",
+        VariableName(flags.program), "_INSECURE) for plain text");
+  }
   absl::StatusOr<Address> address = ListenAddressOf("--listen", host, flags.port);
   if (!address.ok()) return address.status();
   if (!is_tls && !IsLoopback(address->host)) {
@@ -99,13 +111,6 @@ absl::Status CheckTlsFlags(const ServerFlags& flags, ServerSettings* settings) {
   }
   settings->tls = files;
   return absl::OkStatus();
-}
-
-// Returns LAMPPOST_KV_ for lamppost-kv, and LAMPPOST_KV_DATA_DIR for its --data-dir.
-std::string VariableName(absl::string_view words) {
-  std::string name(words);
-  for (char& c : name) c = c == '-' ? '_' : absl::ascii_toupper(static_cast<unsigned char>(c));
-  return name;
 }
 
 // Returns true for the variables that Kubernetes sets for each service of a namespace, and Docker for each
@@ -284,6 +289,7 @@ std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int 
   app->footer(absl::StrCat(
       kHelpLegend, " A SIZE is a number of bytes, or has a unit such as KiB, MiB or GiB.\n\n", kHelpPages));
   RejectStandardStreams(app);
+  flags->program = std::string(program);
   flags->warnings = BindVariables(app, program);
   std::vector<const char*> arguments(argv, argv + argc);
   const auto parse = [&]() -> std::optional<ExitNow> {

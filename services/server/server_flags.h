@@ -29,6 +29,7 @@ struct ExitNow {
 
 // The options as given on the command line.
 struct ServerFlags {
+  std::string program;  // Such as lamppost-kv. ParseFlags sets it.
   int port = -1;
   std::string listen;
   bool insecure = false;
@@ -53,6 +54,8 @@ struct ServerSettings {
   std::optional<Address> metrics;  // The address for metrics; port 0 selects any free port.
   LogOptions log;
   std::vector<std::string> warnings;  // The program logs them at its start.
+  // If the server listens on loopback only by default: how to accept other clients. Otherwise empty.
+  std::string listen_hint;
 };
 
 // Whether other options than --insecure require plain text beyond this machine.

@@ -59,6 +59,15 @@ TEST(ServerFlagsTest, AcceptsFalseForAFlagInTheEnvironment) {
   EXPECT_EQ(std::get<ServerSettings>(Parse({"--port", "1"})).listen[0].host, "localhost");
 }
 
+TEST(ServerFlagsTest, HintsAtRemoteAccessOnlyIfLoopbackIsTheDefault) {
+  EXPECT_EQ(std::get<ServerSettings>(Parse({})).listen_hint,
+            "clients outside this host or container cannot connect; set --secret-file for TLS, or --insecure "
+            "(LAMPPOST_TEST_INSECURE) for plain text");
+  EXPECT_EQ(std::get<ServerSettings>(Parse({"--listen", "127.0.0.1"})).listen_hint, "");
+  EXPECT_EQ(std::get<ServerSettings>(Parse({"--insecure"})).listen_hint, "");
+  EXPECT_EQ(std::get<ServerSettings>(Parse({}, PlainText::kRequested)).listen_hint, "");
+}
+
 TEST(ServerFlagsTest, ErrorNamesTheInvalidEnvironmentVariable) {
   const Variable port("LAMPPOST_TEST_PORT", "70000");
   const auto exit_now = std::get<ExitNow>(Parse({}));

@@ -248,6 +248,7 @@ absl::Status Supervisor::Start() {
   }
   if (settings_.metrics) fields.emplace_back("metrics_port", node_->metrics_port());
   if (settings_.faults == FaultMode::kEnabled) fields.emplace_back("faults", "enabled");
+  if (!settings_.listen_hint.empty()) fields.emplace_back("hint", settings_.listen_hint);
   Log(LogLevel::kInfo, "serving", fields);
   for (const std::string& store : SetAsideStores(settings_.data_directory)) {
     Log(LogLevel::kWarn,

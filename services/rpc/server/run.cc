@@ -54,6 +54,7 @@ int Serve(const Settings& settings, Launcher launcher, SignalWaiter* signals) {
                                   {"version", kVersion}};
   if (settings.metrics) fields.emplace_back("metrics_port", (*server)->metrics_port());
   if (settings.faults == Faults::Mode::kEnabled) fields.emplace_back("faults", "enabled");
+  if (!settings.listen_hint.empty()) fields.emplace_back("hint", settings.listen_hint);
   Log(LogLevel::kInfo, "serving", fields);
   if (signals->Wait() == SignalWaiter::Woken::kBySignal) Log(LogLevel::kInfo, "draining");
   notices.Stopping(settings.drain_ms + kCloseMs);
