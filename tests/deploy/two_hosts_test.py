@@ -28,6 +28,8 @@ def without_witness(block):
 class TwoHosts:
     """Fresh hosts with the package in their working directory. The third one, if there is one, is both W and C."""
 
+    package = PACKAGE
+
     def __init__(self, count, add_cleanup, further_names=()):
         try:
             hosts.check_usable()
@@ -40,9 +42,8 @@ class TwoHosts:
         for host in self.hosts:
             self._bring_package(host)
 
-    @staticmethod
-    def _bring_package(host):
-        host.copy_in(PACKAGE, "/" + os.path.basename(PACKAGE))
+    def _bring_package(self, host):
+        host.copy_in(self.package, "/" + os.path.basename(self.package))
         host.write("/etc/apt/apt.conf.d/offline", 'APT::Install-Recommends "false";\n')
 
     def host(self, node):

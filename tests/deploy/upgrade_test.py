@@ -1,25 +1,29 @@
-"""A rolling upgrade under load, and the way back: no request fails, and no write is lost or applied twice.
+"""A rolling upgrade and a downgrade under load: no request fails, no write is lost, and nothing takes effect twice.
 
-LAMPPOST_OLD_PACKAGE and LAMPPOST_PACKAGE name the two packages. ./run upgrade sets them. The nodes are plain processes;
-package_test.py checks that the Debian package restarts them in the same way.
+LAMPPOST_OLD_PACKAGE and LAMPPOST_PACKAGE name the two packages. ./run upgrade sets them. The servers are plain
+processes; package_upgrade_test.py upgrades hosts with apt and systemd.
 """
 
 import collections
 import contextlib
 import itertools
+import json
 import os
+import subprocess
 import threading
 import time
 import unittest
 
 import lamppost
 
-from tests.support.nodes import TIMEOUT_S, Node, Programs, cluster, start, temporary_folder, wait_for, wait_until_equal
+from tests.integration.rpc.detached_test import Etcd
+from tests.support.nodes import (TIMEOUT_S, FunctionServer, Node, Programs, cluster, start, temporary_folder, wait_for,
+                                 wait_until_equal)
 from tests.support.resp import Connection, Error
-from tests.support.servers import RedisNode
+from tests.support.servers import RedisNode, make_primary
 
-# Each client finishes this many rounds in every mix of versions.
-ROUNDS_PER_STAY = 3
+# Each client finishes this many rounds in every mix of versions, and during every fault.
+ROUNDS_PER_STEP = 3
 
 
 class PythonClient:
@@ -38,8 +42,6 @@ class PythonClient:
 
 
 class CommandLineClient:
-    """Stays at the old version, because nodes are upgraded before their clients."""
-
     def __init__(self, nodes, programs, session_file):
         addresses = ",".join(node.address for node in nodes)
         self.run = lambda *words: programs.run("--node", addresses, *words, "--session", session_file)
@@ -108,12 +110,11 @@ class RedisClient:
         self.connection = None
 
 
-class Writer(threading.Thread):
-    """Repeats a round of writes until it is told to end, or until a request fails."""
+class Load(threading.Thread):
+    """Repeats a round of requests until it is told to end, or until a request fails."""
 
-    def __init__(self, name, client):
+    def __init__(self, name):
         super().__init__(name=name, daemon=True)
-        self.client = client
         self.rounds = 0
         self.longest_round_s = 0
         self.failure = None
@@ -123,14 +124,30 @@ class Writer(threading.Thread):
         try:
             while not self.must_end.is_set():
                 began = time.monotonic()
-                self.write_round(self.rounds)
+                self.run_round(self.rounds)
                 self.longest_round_s = max(self.longest_round_s, time.monotonic() - began)
                 self.rounds += 1
         except Exception as failure:
             self.failure = failure
-        self.client.close()
 
-    def write_round(self, number):
+    def run_round(self, number):
+        raise NotImplementedError
+
+    def end(self):
+        self.must_end.set()
+        self.join()
+
+
+class Writer(Load):
+    def __init__(self, name, client):
+        super().__init__(name)
+        self.client = client
+
+    def run(self):
+        with contextlib.closing(self.client):
+            super().run()
+
+    def run_round(self, number):
         self.client.put(f"{self.name}/{number}", str(number))
         if number % 2 == 1:
             self.client.delete(f"{self.name}/{number}")
@@ -138,9 +155,35 @@ class Writer(threading.Thread):
         self.client.put_field("latest round", self.name, str(number))
         self.client.increment_field("rounds by writer", self.name)
 
-    def end(self):
-        self.must_end.set()
-        self.join()
+
+class LockHolder(Load):
+    """Fails if another holder of the lock has created `marker`, and has not yet removed it."""
+
+    def __init__(self, name, nodes, programs, marker):
+        super().__init__(name)
+        self.programs = programs
+        self.words = ["--node", ",".join(node.address for node in nodes), "lock", "lock", "--", "sh", "-c",
+                      'mkdir "$0" && sleep 0.05 && rmdir "$0"', marker]
+
+    def run_round(self, number):
+        self.programs.run(*self.words)
+        time.sleep(0.3)  # The clients of 1.0.0 do not take turns.
+
+
+class Caller(Load):
+    """Makes a new call in each round, and repeats an earlier one, which may have run under another version."""
+
+    def __init__(self, name, call):
+        super().__init__(name)
+        self.call = call
+
+    def request_id(self, number):
+        return f"{self.name}-{number}"
+
+    def run_round(self, number):
+        for request_id in self.request_id(number), self.request_id(number // 2):
+            result = self.call(request_id)
+            assert result == request_id, f"{request_id} has the result {result}"
 
 
 def acknowledged_by(writers):
@@ -160,67 +203,198 @@ def as_text(value):
     return value.decode() if isinstance(value, bytes) else value
 
 
-class UpgradeTest(unittest.TestCase):
+class MixedVersionsTest(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(temporary_folder())
         self.old = Programs.unpack(os.environ["LAMPPOST_OLD_PACKAGE"], self.folder / "old")
         self.new = Programs.unpack(os.environ["LAMPPOST_PACKAGE"], self.folder / "new")
-        self.nodes, self.writers = [], []
+        self.versions = {"old": self.old, "new": self.new}
+        self.loads, self.nodes = [], []
 
+    def launch(self, process):
+        start(self.enterContext(process))
+        return process
+
+    def add_load(self, load):
+        self.loads.append(load)
+        load.start()
+        self.addCleanup(load.end)
+
+    def replace(self, server, programs):
+        server.stop()
+        server.programs = programs
+        start(server)
+
+    def wait_for_progress(self):
+        for load, goal in [(load, load.rounds + ROUNDS_PER_STEP) for load in self.loads]:
+            wait_for(f"{load.name} to make progress", lambda: load.failure or load.rounds >= goal)
+        self.assert_no_request_has_failed()
+
+    def end_loads(self):
+        for load in self.loads:
+            load.end()
+        self.assert_no_request_has_failed()
+        print(f"{sum(load.rounds for load in self.loads)} rounds, the longest in "
+              f"{max(load.longest_round_s for load in self.loads):.1f} s", flush=True)
+
+    def assert_no_request_has_failed(self):
+        failures = {load.name: repr(load.failure) for load in self.loads if load.failure}
+        self.assertFalse(failures, "\n" + "".join(node.log() for node in self.nodes))
+
+
+class FunctionsTest(MixedVersionsTest):
+    def setUp(self):
+        super().setUp()
+        self.runs = self.folder / "runs"
+        script = f'''echo $LAMPPOST_REQUEST_ID >>{self.runs}; sleep 0.1; printf '"%s"' $LAMPPOST_REQUEST_ID'''
+        (self.folder / "functions").mkdir()
+        (self.folder / "functions/note.json").write_text(json.dumps({"name": "note", "command": ["sh", "-c", script]}))
+
+    def serve(self, *options):
+        return self.launch(FunctionServer("--functions-dir", self.folder / "functions", *options, programs=self.old))
+
+    def test_servers_that_share_etcd(self):
+        etcd = self.launch(Etcd())
+        self.upgrade_and_downgrade([self.serve("--request-store", f"etcd://{etcd.address}/test") for _ in range(2)])
+
+    def test_server_with_a_local_store(self):
+        self.upgrade_and_downgrade([self.serve()])
+
+    def test_old_server_names_the_release_that_a_new_call_needs(self):
+        server = self.serve()
+        server.cli("call", "note", "--request-id", "done")
+        for words in ["call", "note", "--detach"], ["cancel", "done"]:
+            result = subprocess.run([self.new.cli, "--server", server.address, *words], capture_output=True, text=True,
+                                    check=False)
+            self.assertNotEqual(result.returncode, 0)
+            self.assertIn("1.1 or later", result.stderr)
+        self.assertEqual(self.runs.read_text().split(), ["done"])
+
+    def upgrade_and_downgrade(self, servers):
+        for index in range(len(servers)):
+            self.start_callers(index, ",".join(server.address for server in servers[index:] + servers[:index]))
+        self.wait_for_progress()
+        for programs, server in itertools.product([self.new, self.old], servers):
+            self.replace(server, programs)
+            self.wait_for_progress()
+        self.end_loads()
+        self.assertCountEqual(self.runs.read_text().split(),
+                              [caller.request_id(number) for caller in self.loads for number in range(caller.rounds)])
+
+    def start_callers(self, index, addresses):
+        client = self.enterContext(lamppost.Client(servers=addresses, timeout_s=TIMEOUT_S))
+        self.add_load(Caller(f"python-{index}", lambda request_id: client.call("note", request_id=request_id)))
+        for age, programs in self.versions.items():
+            def call(request_id, programs=programs):
+                return programs.run("--server", addresses, "call", "note", "--request-id", request_id).strip('"\n')
+
+            self.add_load(Caller(f"{age}-cli-{index}", call))
+
+
+class NodesTest(MixedVersionsTest):
     def test_pair(self):
-        self.upgrade_and_go_back("AB", RedisNode)
+        self.start_nodes("AB", RedisNode)
+        self.start_redis_writers()
+        self.upgrade_and_downgrade(self.nodes)
+
+    def test_pair_with_a_witness(self):
+        witness = self.start_pair_with_witness()
+        self.start_redis_writers()
+        self.upgrade_and_downgrade([*self.nodes, witness])
 
     def test_cluster(self):
-        self.upgrade_and_go_back("ABC", Node)
+        self.start_nodes("ABC", Node)
+        self.upgrade_and_downgrade(self.nodes)
 
-    def upgrade_and_go_back(self, node_ids, kind):
-        self.nodes = self.enterContext(cluster(node_ids, kind=kind, programs=self.old))
-        self.start_writers()
-        self.stay()
-        for programs, node in itertools.product([self.new, self.old], self.nodes):
-            node.stop()
-            node.programs = programs
-            start(node)
-            self.assertEqual(node.json("status")["version"], programs.version)
-            self.stay()
-        for writer in self.writers:
-            writer.end()
-        self.assert_no_request_has_failed()
-        wait_until_equal(*self.nodes)
+    def test_mixed_pair_survives_each_fault_in_both_roles(self):
+        witness = self.start_pair_with_witness("--enable-faults")
+        self.replace(self.nodes[0], self.new)
+        for primary, victim, fault in itertools.product(self.nodes, self.nodes, [self.crash, self.hang, self.partition]):
+            self.wait_until_healthy()
+            make_primary(primary, self.nodes)
+            self.wait_until_healthy()
+            with fault(victim):
+                self.wait_for_progress()
+        self.wait_until_healthy()
+        with self.hang(witness):
+            self.wait_for_progress()
+        self.check_writes()
+
+    @contextlib.contextmanager
+    def crash(self, server):
+        server.kill()
+        yield
+        start(server)
+
+    @contextlib.contextmanager
+    def hang(self, server):
+        server.freeze()
+        try:
+            yield
+        finally:
+            server.thaw()
+
+    @contextlib.contextmanager
+    def partition(self, node):
+        node.cli("fault", "cut", "A", "B")
+        yield
+        for each in self.nodes:
+            each.cli("fault", "clear")
+
+    def start_nodes(self, node_ids, kind, *options):
+        """Each node is the first choice of some client, so every restart interrupts requests."""
+        self.nodes = self.enterContext(cluster(node_ids, *options, kind=kind, programs=self.old))
+        for age, programs in self.versions.items():
+            self.add_load(Writer(f"{age}-cli", CommandLineClient(self.nodes, programs, self.folder / f"{age}.session")))
+        for nodes in self.rotations():
+            self.add_load(Writer(f"python-{nodes[0].id}", PythonClient(nodes)))
+
+    def start_pair_with_witness(self, *options):
+        witness = self.launch(Node("W", "--as-witness", programs=self.old))
+        self.start_nodes("AB", RedisNode, "--witness", witness.address, *options)
+        self.wait_until_healthy()
+        for age, programs in self.versions.items():
+            self.add_load(LockHolder(f"{age}-lock", self.nodes, programs, self.folder / "held"))
+        return witness
+
+    def start_redis_writers(self):
+        for nodes in self.rotations():
+            self.add_load(Writer(f"redis-{nodes[0].id}", RedisClient(nodes)))
+
+    def rotations(self):
+        return [self.nodes[index:] + self.nodes[:index] for index in range(len(self.nodes))]
+
+    def wait_until_healthy(self):
         for node in self.nodes:
-            self.assert_has_acknowledged_writes(node)
-        print(f"{self.old.version} to {self.new.version} and back: {sum(w.rounds for w in self.writers)} rounds of "
-              f"writes, the longest in {max(w.longest_round_s for w in self.writers):.1f} s", flush=True)
+            node.cli("health", "--wait", f"{TIMEOUT_S}s")
 
-    def start_writers(self):
-        """Every node is the first choice of a client of each of its ports, so every restart interrupts some."""
-        clients = {"cli": CommandLineClient(self.nodes, self.old, self.folder / "session")}
-        for index, node in enumerate(self.nodes):
-            preferred = self.nodes[index:] + self.nodes[:index]
-            clients[f"python-{node.id}"] = PythonClient(preferred)
-            if isinstance(node, RedisNode):
-                clients[f"redis-{node.id}"] = RedisClient(preferred)
-        for name, client in clients.items():
-            self.writers.append(Writer(name, client))
-            self.writers[-1].start()
-            self.addCleanup(self.writers[-1].end)
+    def upgrade_and_downgrade(self, servers):
+        self.exercise()
+        for programs, server in itertools.product([self.new, self.old], servers):
+            self.wait_until_healthy()
+            self.replace(server, programs)
+            self.exercise()
+            self.assertEqual([node.json("status")["version"] for node in self.nodes],
+                             [node.programs.version for node in self.nodes])
+        self.check_writes()
 
-    def stay(self):
-        """Lets the present mix of versions work, and checks that every node replicates to every other one."""
-        for writer, goal in [(writer, writer.rounds + ROUNDS_PER_STAY) for writer in self.writers]:
-            wait_for(f"{writer.name} to make progress", lambda: writer.failure or writer.rounds >= goal)
-        self.assert_no_request_has_failed()
+    def exercise(self):
+        """Lets the current mix of versions work, and checks that every node replicates to every other node."""
+        self.wait_for_progress()
         for node in self.nodes:
             node.cli("del", "never written", "--replicas", len(self.nodes))
 
-    def assert_no_request_has_failed(self):
-        failures = {writer.name: repr(writer.failure) for writer in self.writers if writer.failure}
-        self.assertFalse(failures, "\n" + "".join(node.log() for node in self.nodes))
+    def check_writes(self):
+        self.end_loads()
+        wait_until_equal(*self.nodes)
+        for node in self.nodes:
+            self.assert_has_acknowledged_writes(node)
 
     def assert_has_acknowledged_writes(self, node):
         with lamppost.Client([node.address], timeout_s=TIMEOUT_S) as client:
-            stored = {entry.key: as_text(entry.value) for entry in client.scan()}
-        expected = acknowledged_by(self.writers)
+            stored = {entry.key: as_text(entry.value) for entry in client.scan()
+                      if not entry.key.startswith(("lock", "lamppost/"))}
+        expected = acknowledged_by([load for load in self.loads if isinstance(load, Writer)])
         differences = {key: (expected.get(key), stored.get(key)) for key in expected.keys() | stored.keys()
                        if expected.get(key) != stored.get(key)}
-        self.assertFalse(differences, f"keys with their expected and their stored value at {node.id}")
+        self.assertFalse(differences, f"keys with their expected and their stored value on {node.id}")

@@ -1,0 +1,61 @@
+"""Upgrades a pair and its witness from the previous release with apt, and downgrades them, as keep-running.md says.
+
+OLD_PACKAGE names the Debian package of the previous release. `lamppost setup` of that release prepares the hosts.
+"""
+
+import os
+import subprocess
+import unittest
+
+import hosts
+from cluster import PACKAGE
+from two_hosts_test import LIMIT_S, NODES, TwoHosts
+
+OLD_PACKAGE = os.path.realpath(os.environ["OLD_PACKAGE"])
+# Logs each id that the counter issues, until /root/stop exists.
+ISSUE_IDS = "until [ -e /root/stop ]; do lamppost --timeout 100s incr ids >>/root/ids || exit; sleep 0.05; done"
+
+
+class OldHosts(TwoHosts):
+    package = OLD_PACKAGE
+
+
+class PackageUpgradeTest(unittest.TestCase):
+    def setUp(self):
+        self.pair = OldHosts(3, self.addCleanup)
+        self.pair.move_from_redis()
+
+    def issued_ids(self, node):
+        return list(map(int, self.pair.host(node).ask("cat /root/ids").split()))
+
+    def await_more_ids(self):
+        for node in NODES:
+            count = len(self.issued_ids(node))
+            hosts.wait_for(f"{node} to get more ids", lambda: len(self.issued_ids(node)) > count + 2, LIMIT_S)
+
+    def install(self, node, package):
+        host = self.pair.host(node)
+        host.copy_in(package, "/next.deb")
+        host.run("apt-get install --yes --allow-downgrades /next.deb")
+        version = subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True).strip()
+        self.assertIn(version, host.run(f"/proc/$(systemctl show -P MainPID lamppost-kv@{node})/exe --version"))
+
+    def test_no_id_is_lost_or_issued_twice(self):
+        pair = self.pair
+        for node in NODES:
+            pair.host(node).write("/root/issue", ISSUE_IDS)
+            pair.host(node).run("systemd-run --unit issue sh /root/issue")
+        for package in PACKAGE, OLD_PACKAGE:
+            pair.follow("Back up every day")
+            for node in "ABW":
+                pair.await_safety()
+                self.install(node, package)
+                self.await_more_ids()
+        pair.await_safety()
+        for node in NODES:
+            pair.host(node).run("touch /root/stop")
+            hosts.wait_for("the last id", lambda: pair.host(node).ask("systemctl is-active issue") == "inactive\n")
+        ids = sorted(self.issued_ids("A") + self.issued_ids("B"))
+        self.assertEqual(ids, list(range(1, len(ids) + 1)))
+        pair.await_everywhere("GET ids", str(len(ids)))
+        pair.await_everywhere("GET session:1", "alice")
