@@ -179,6 +179,8 @@ TEST_F(MessageClockTest, IsInEveryMessageOfEveryMethod) {
                               "fault clear",
                               "call add a=1 b=2",
                               "call add a=1 b=2 --stream",
+                              "call add a=1 b=2 --detach --request-id detached",
+                              "cancel detached",
                               "call nothing",
                               "outcome none",
                               "calls",

@@ -192,7 +192,7 @@ TEST_F(WatchingTest, TraceExplainsEveryCounter) {
 
 TEST_F(WatchingTest, TheDebugLogHasEachEventWithItsClockButNoValues) {
   Start({"--log-level", "debug"});
-  Run("A", "put y secret --replicas 3");
+  Run("A", "put y hunter2 --replicas 3");
   WriteConcurrently();
   const std::string at_a = cluster_->node("A")->Log();
   const std::string at_b = cluster_->node("B")->Log();
@@ -204,7 +204,7 @@ TEST_F(WatchingTest, TheDebugLogHasEachEventWithItsClockButNoValues) {
       at_b, ContainsRegex("message=receive node=B clock=[0-9]+ peer=A sent_clock=[0-9]+ type=push keys=y "));
   EXPECT_THAT(at_a + at_b + cluster_->node("C")->Log(),
               ContainsRegex("message=conflict node=[ABC] clock=[0-9]+ keys=x .* lost to "));
-  EXPECT_THAT(at_a + at_b, Not(HasSubstr("secret")));
+  EXPECT_THAT(at_a + at_b, Not(HasSubstr("hunter2")));
 }
 
 }  // namespace

@@ -8,9 +8,10 @@ from tests.support.servers import NodeWithRoles, ServerTest, make_primary
 
 
 def streams_at(node, method):
-    """Returns the number of streams that have ended at the node, including those that it has forwarded."""
+    """Returns the numbers of open and of ended streams at the node, including those that it has forwarded."""
     series = node.metrics().items()
-    return sum(count for name, count in series if name.startswith("lamppost_requests_total") and f'"{method}"' in name)
+    return [sum(count for name, count in series if name.startswith(metric) and f'"{method}"' in name)
+            for metric in ("lamppost_open_streams", "lamppost_requests_total")]
 
 
 class FollowTest(ServerTest):
@@ -70,11 +71,14 @@ class FollowTest(ServerTest):
         keys = (f"key{number}" for number in range(1_000_000))
 
         def has_load_moved():
+            """If a role check times out, the load may open a further stream at the replica before it moves."""
+            before = streams_at(replica, "BulkWrite")
             self.load_until_stored(load, next(keys), primary)
-            return streams_at(replica, "BulkWrite")
+            open_streams, ended_streams = after = streams_at(replica, "BulkWrite")
+            return before == after and not open_streams and ended_streams
 
-        wait_for("the load to move", has_load_moved)
+        ended_streams = wait_for("the load to move", has_load_moved)
         self.load_until_stored(load, "last", primary)
         self.assert_succeeds(load)
         wait_for("the watch", lambda: "last" in watch.output())
-        self.assertEqual([streams_at(replica, "BulkWrite"), streams_at(replica, "Watch")], [1, 0])
+        self.assertEqual([streams_at(replica, "BulkWrite"), streams_at(replica, "Watch")], [[0, ended_streams], [1, 0]])

@@ -114,8 +114,10 @@ def story_of(trace):
             events.append(event)
     lines = []
     for _, run in itertools.groupby(events, is_of_failover):
-        for event in sorted(run, key=lambda event: (is_racing(event), event.get("keys", []))):
-            lines.append(line_of({**event, "primary": "?"} if is_racing(event) else event))
+        run = list(run)
+        racing = sorted(filter(is_racing, run), key=lambda event: event.get("keys", []))
+        lines += [line_of(event) for event in run if not is_racing(event)]
+        lines += [line_of({**event, "primary": "?"}) for event in racing]
     return lines
 
 
@@ -241,11 +243,6 @@ class PairTraceTest(ServerTest):
         self.of_b.wait_for("PEER_RESPONSE", keys=["x"], peer="A")
         self.assert_each_receive_has_its_send()
 
-    def test_a_replica_without_a_link_refuses_a_call(self):
-        self.a.kill()
-        wait_for("a refusal", lambda: reason_of(self.b.post(KV + "Increment", key="x")) == "NO_PRIMARY")
-        self.of_b.wait_for("REFUSAL", error="NO_PRIMARY", keys=["x"])
-
     def test_a_read_that_never_leaves_a_deposed_primary_has_only_its_error(self):
         self.cut(self.a, "witness")
         self.begin_an_increment_that_stays_unanswered()
@@ -262,6 +259,17 @@ class PairTraceTest(ServerTest):
     def test_a_fault_cannot_begin_at_the_witness(self):
         self.a.cli("fault", "cut", "witness", "A", "--one-way", exit_codes=[3])
         self.assertEqual(self.a.cli("fault", "list"), "no faults\n")
+
+
+class NoWitnessTraceTest(ServerTest):
+    def test_a_replica_without_a_link_refuses_a_call(self):
+        """Without a witness, a node remains the replica of a crashed primary until the timeout."""
+        a, b = nodes = self.start_pair("--failover-timeout", "30s")
+        make_primary(a, nodes)
+        of_b = self.enterContext(Trace(b))
+        a.kill()
+        wait_for("a refusal", lambda: reason_of(b.post(KV + "Increment", key="x")) == "NO_PRIMARY")
+        of_b.wait_for("REFUSAL", error="NO_PRIMARY", keys=["x"])
 
 
 class ClusterTraceTest(ServerTest):

@@ -37,7 +37,7 @@ class LargeUndoTest(ServerTest):
 
         before = processor_ticks(former)
         former.thaw()
-        former.cli("fault", "clear")
+        former.post(API + "AdminService/ClearLinkFaults")
         wait_for("the undo to begin", lambda: "rolling back unacknowledged" in former.log())
         replies = []
         wait_for("the former primary to serve",

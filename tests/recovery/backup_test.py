@@ -217,8 +217,12 @@ class RoomTest(SnapshotTest):
         self.connect(node).pipeline("RPUSH jobs first", *sessions)
         wait_for("the directory to be gone", lambda: remove(disk / "data"))
         wait_for("A to notice", lambda: node.post(STATUS).get("filesDeleted"))
-        self.leave_free(disk, 0)
-        wait_for("A to find its disk full", lambda: node.metric("lamppost_kv_disk_free_bytes") == 0)
+
+        def is_full():
+            self.leave_free(disk, 0)  # Repeatedly, because the node may still close a deleted file.
+            return node.metric("lamppost_kv_disk_free_bytes") == 0
+
+        wait_for("A to find its disk full", is_full)
         self.assertIn("the node A needs", run(node.address, "snapshot", "save", disk / "last").stderr)
         wait_for("the keys to expire", lambda: node.call("EXISTS", f"{2999:0200}") == 0)
         self.leave_free(disk, 20 * MIB)
