@@ -2,7 +2,7 @@
 # PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Docker Compose, Helm,
 # Kubernetes, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of
 # tests/redis/apps, the checker in tests/support/porcupine, and the etcd of the benchmark. The user's configuration
-# determines the registries.
+# determines the registries. Container runtimes come from the packages of Debian 13.
 # Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
@@ -22,6 +22,7 @@ ACTIONLINT_VERSION=1.7.12
 COMPOSE_VERSION=5.5.1
 HELM_VERSION=4.2.0
 KUBERNETES_VERSION=1.34.3
+DEBIAN_SUITE=trixie
 REDIS_8_VERSION=8.8.0
 VALKEY_VERSION=9.1.0
 KVROCKS_VERSION=2.14.0
@@ -35,6 +36,7 @@ export KVROCKS='' CURRENT_ETCD='' WHY_NO_KVROCKS='' WHY_NO_CURRENT_ETCD=''
 export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
 export LUAJIT='' WHY_NO_LUAJIT=''
 export PORCUPINE='' WHY_NO_PORCUPINE=''
+export CONTAINERD='' WHY_NO_CONTAINERD=''
 export COMPOSE='' WHY_NO_COMPOSE=''
 export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
 export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
@@ -135,6 +137,38 @@ _conda_tool() {
     fi
   fi
   echo "$path"
+}
+
+# _debian_tool PACKAGE PATH: prints the absolute path of a file or directory of a package of Debian 13, or the reason why
+# it is not available. The package is only unpacked, without its dependencies, so no service starts. This suits Go
+# programs, which also run on Debian 12.
+_debian_tool() {
+  local package=$1 dir=$LAMPPOST_CACHE/debian/$1-$DEBIAN_SUITE state=$LAMPPOST_CACHE/debian/apt mirror work status=0
+  local apt=(timeout "$_install_seconds" apt-get -qq -o "Dir::Etc::SourceList=$state/sources.list"
+    -o Dir::Etc::SourceParts=- -o "Dir::State::Lists=$state/lists" -o Dir::State::Status=/dev/null -o "Dir::Cache=$state")
+  if [ ! -d "$dir" ]; then
+    # shellcheck disable=SC2016
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' 2>/dev/null | sed -n 1p) || true
+    if [ -z "$mirror" ]; then
+      echo "apt knows no repository of Debian (on Debian, run apt-get update)"
+      return 77
+    fi
+    say "unpacking $package from Debian $DEBIAN_SUITE into .cache/"
+    mkdir -p "$state/lists/partial"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $DEBIAN_SUITE main" >"$state/sources.list"
+    work=$(mktemp -d "$dir.XXXXXX")
+    if (cd "$work" && "${apt[@]}" update && "${apt[@]}" download "$package" && dpkg-deb --extract ./*.deb files) \
+      >"$work/log" 2>&1; then
+      mv "$work/files" "$dir"
+    else
+      tail -n 5 "$work/log" >&2
+      echo "Debian's repository cannot be reached, or lacks $package for this system"
+      status=77
+    fi
+    rm -rf "$work"
+  fi
+  [ "$status" != 0 ] || echo "$dir/$2"
+  return "$status"
 }
 
 # Building grpcurl takes 45 seconds of processor time, so a finished program is preferable.
@@ -310,6 +344,7 @@ find_redis_go() { _find REDIS_GO _go_program redis-apps tests/redis/apps/go test
 find_redis_java() { _find REDIS_JAVA _redis_java; }
 find_porcupine() { _find PORCUPINE _go_program porcupine tests/support/porcupine build -buildvcs=false; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
+find_containerd() { _find CONTAINERD _debian_tool containerd usr/bin/containerd; }
 find_compose() { _find COMPOSE _conda_tool docker-compose "$COMPOSE_VERSION"; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
 find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }
