@@ -1,6 +1,6 @@
 # The two labs: three nodes, a function server and the console (docs/pair/docker.md). Only this machine can reach them.
 #
-#   docker compose -f deploy/compose.yaml up --build
+#   docker compose -f deploy/compose.yaml up --build --wait
 #   docker compose -f deploy/compose.yaml exec lab bash
 #
 # All services share the network of the service "lab", so the commands of docs/labs/lab.md work there unchanged.
@@ -19,7 +19,8 @@ services:
     pull_policy: never
     command: [sh, -c, "ln -sfn /usr/bin dist && exec sleep infinity"]
     init: true
-    healthcheck: {disable: true}
+    # Each service needs a health check, because `up --wait` of Compose 2.26 fails if one is disabled.
+    healthcheck: {test: [CMD, test, -x, dist/lamppost]}
     volumes: ["lab:/var/lib/lamppost"]
     ports:
       - 127.0.0.1:5000:5000
@@ -51,7 +52,7 @@ services:
   console:
     <<: *service
     command: lamppost --nodes 127.0.0.1:8000,127.0.0.1:8001,127.0.0.1:8002 console --listen 0.0.0.0:8080
-    healthcheck: {disable: true}
+    healthcheck: {test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8080"]}
     depends_on:
       a: {condition: service_healthy}
       b: {condition: service_healthy}
