@@ -2,7 +2,7 @@
 #
 #   docker compose -f deploy/compose-pair.yaml up --build --wait
 #
-# REDIS_PASSWORD sets the password of the Redis clients. Without it, the first start generates one.
+# REDIS_PASSWORD sets or replaces the password of the Redis clients. Without it, the first start generates one.
 name: lamppost-pair
 
 x-server: &server
@@ -17,17 +17,23 @@ x-node-settings: &node-settings
   LAMPPOST_KV_REDIS_PORT: 6379
   LAMPPOST_KV_WITNESS: https://witness:8000
   LAMPPOST_KV_SECRET_FILE: /secrets/secret
+  # Both nodes reload this shared file when it changes, so they agree on the password even if only one restarts.
+  LAMPPOST_KV_ACCESS_FILE: /secrets/access
   LAMPPOST_REDIS_PASSWORD_FILE: /secrets/password
 
 services:
-  # Generates the cluster's secret once, derives the witness's secret from it, and exits.
+  # Generates the cluster's secret once, derives the witness's secret from it, stores the password, and exits.
   secrets:
     build: ..
     image: lamppost:latest
     pull_policy: never
     network_mode: none
     healthcheck: {disable: true}
-    environment: {PASSWORD: "${REDIS_PASSWORD:-}"}
+    # The password arrives as a file, because `docker inspect` shows environment variables.
+    configs: [{source: password, target: /new-password}]
+    # Compose 2 copies that file only into a new container, and creates one only if the service's definition changes.
+    # These labels are part of the definition, but Compose does not pass them to the engine.
+    deploy: {labels: {password: "${REDIS_PASSWORD:-}"}}
     volumes: ["cluster-secrets:/nodes", "witness-secret:/witness"]
     entrypoint: [bash, -euc]
     command:
@@ -42,8 +48,14 @@ services:
         }
         [ -e /nodes/secret ] || save /nodes/secret lamppost secret new
         save /witness/secret lamppost secret witness /nodes/secret
-        [ -z "$$PASSWORD" ] || save /nodes/password printenv PASSWORD
+        [ -z "$$(</new-password)" ] || save /nodes/password tr -d '\r' </new-password
         [ -e /nodes/password ] || save /nodes/password basenc --base16 <(head -c 32 /dev/urandom)
+        user="default admin sha256:$$(printf %s "$$(</nodes/password)" | sha256sum | cut -c 1-64)"
+        [ -e /nodes/access ] || save /nodes/access echo "$$user"
+        if [ "$$(</nodes/access)" != "$$user" ]; then
+          save /nodes/access echo "$$user"
+          sleep 2 # Running nodes reload the file within a second. `up` must not return earlier.
+        fi
 
   a:
     <<: *server
@@ -59,5 +71,8 @@ services:
     <<: *server
     environment: {LAMPPOST_KV_ID: W, LAMPPOST_KV_AS_WITNESS: "true", LAMPPOST_KV_SECRET_FILE: /secrets/secret}
     volumes: ["witness:/var/lib/lamppost", "witness-secret:/secrets:ro"]
+
+configs:
+  password: {content: "${REDIS_PASSWORD:-}\n"}
 
 volumes: {node-a: , node-b: , witness: , cluster-secrets: , witness-secret: }
