@@ -59,7 +59,7 @@ jobs:
       - run: ./run demo
       - run: ./run test
 
-  # The compose files with a real engine, which the tests of ./run hosts only imitate.
+  # The compose files with Docker's own base image, and on arm64. ./run docker covers neither.
   docker:
     strategy:
       fail-fast: false

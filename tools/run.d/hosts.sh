@@ -5,7 +5,7 @@
 # As root: installs missing packages, builds the package and the archive (or uses $PACKAGE and the archive next to
 # it), and boots containers with systemd. Tests installing, upgrading and removing, lamppost setup, docs/pair/set-up.md,
 # a witness, lost hosts, restores, three nodes with network partitions, crashes, power loss and a full disk, TLS, the
-# EC2 template, the labs on EC2, and the container image (or $IMAGE, a file of ./run image) with the compose files.
+# EC2 template, and the labs on EC2.
 # TEST is the name of a test, such as two_hosts_test or package_test.PackageTest.test_units_are_valid_and_hardened.
 # Exit status 77: this system cannot boot containers.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
@@ -43,13 +43,8 @@ LAMPPOST_PACKAGE=$(realpath "$PACKAGE")
 version=$(dpkg-deb -f "$PACKAGE" Version | tr '~' -)
 LAMPPOST_ARCHIVE=${LAMPPOST_PACKAGE%/*}/lamppost-$version-linux-$(uname -m).tar.gz
 export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE
-[ $# -gt 0 ] || set -- package_test setup_test two_hosts_test witness_test recovery_test backup_test image_test \
+[ $# -gt 0 ] || set -- package_test setup_test two_hosts_test witness_test recovery_test backup_test \
   restore_test cluster_test operations_test tls_test ec2_test abuse_test
-if [[ $* == *image_test* ]]; then
-  find_compose || true # The test reports the reason.
-  LAMPPOST_IMAGE=${IMAGE:-$(PACKAGE=$LAMPPOST_PACKAGE ./run image)}
-  export LAMPPOST_IMAGE
-fi
 if [[ $* == *setup_test* ]]; then
   need_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
 fi

@@ -17,7 +17,7 @@
 #      ./run soak with 1,000 further seeds of a cluster, and with 10,000 of a pair without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
-#      ./run package again, with identical results; clusters with nodes of both builds
+#      ./run package again, with identical results; clusters with nodes of both builds; ./run docker
 #   9. a build that compiles each file separately
 #  10. all unit tests and the main tests with real processes, with the sanitizers in all files; the I/O-free code, the
 #      shorter Python tests and some seeds of each simulator with GCC's sanitizers
@@ -52,7 +52,7 @@ case $scope in
   --all)
     tests="lint, all tests and demo: about six hours on 2 cores"
     [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
-    packages+=(playground package image release)
+    packages+=(playground package image release containers docker)
     shift
     ;;
 esac
@@ -173,6 +173,7 @@ if [ "$scope" = --all ]; then
   step playground playground
   step release ./run release --all
   step "second package, and nodes of both builds" package_again
+  step docker env IMAGE="$(compgen -G 'dist/release/*-image.tar')" ./run docker
   read -r -a targets < <(all_targets)
   # The option includes all manual targets. But only clang can link the fuzzer, and a precompiled header is no library.
   step "each file separately" run_bazel build --config=separate --keep_going --build_manual_tests -- "${targets[@]}" \

@@ -19,6 +19,7 @@ CFN_LINT_VERSION=1.58.0
 CLANG_FORMAT_VERSION=14.0.6
 GRPC_PYTHON_VERSION=1.86.0
 ACTIONLINT_VERSION=1.7.12
+BUILDX_VERSION=0.34.1
 COMPOSE_VERSION=5.5.1
 HELM_VERSION=4.2.0
 KUBERNETES_VERSION=1.34.3
@@ -37,7 +38,9 @@ export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_
 export LUAJIT='' WHY_NO_LUAJIT=''
 export PORCUPINE='' WHY_NO_PORCUPINE=''
 export CONTAINERD='' WHY_NO_CONTAINERD=''
-export COMPOSE='' WHY_NO_COMPOSE=''
+export COMPOSE='' DEBIAN_COMPOSE='' WHY_NO_COMPOSE='' WHY_NO_DEBIAN_COMPOSE=''
+export BUILDX='' DEBIAN_BUILDX='' WHY_NO_BUILDX='' WHY_NO_DEBIAN_BUILDX=''
+export DOCKER='' DOCKERD='' WHY_NO_DOCKER='' WHY_NO_DOCKERD=''
 export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
 export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
 
@@ -346,6 +349,11 @@ find_porcupine() { _find PORCUPINE _go_program porcupine tests/support/porcupine
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
 find_containerd() { _find CONTAINERD _debian_tool containerd usr/bin/containerd; }
 find_compose() { _find COMPOSE _conda_tool docker-compose "$COMPOSE_VERSION"; }
+find_buildx() { _find BUILDX _conda_tool docker-buildx "$BUILDX_VERSION"; }
+find_debian_compose() { _find DEBIAN_COMPOSE _debian_tool docker-compose usr/libexec/docker/cli-plugins/docker-compose; }
+find_debian_buildx() { _find DEBIAN_BUILDX _debian_tool docker-buildx usr/libexec/docker/cli-plugins/docker-buildx; }
+find_docker() { _find DOCKER _debian_tool docker-cli usr/bin/docker; }
+find_dockerd() { _find DOCKERD _debian_tool docker.io usr/sbin/dockerd; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
 find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }
 find_kubectl() { _find KUBECTL _conda_tool kubernetes-client "$KUBERNETES_VERSION" kubectl; }
