@@ -151,7 +151,8 @@ readinessProbe:
   periodSeconds: 2
   timeoutSeconds: 2
 # Fails only if the server hangs. A node with a corrupt store closes its ports before it syncs again, which is not a
-# failure.
+# failure. The script must not start a child: after a timeout, containerd kills only the probe's first process, and
+# reports no result while another process keeps the output open.
 livenessProbe:
   exec:
     command:
@@ -160,10 +161,12 @@ livenessProbe:
       - |
         exec 3<>"/dev/tcp/$POD_IP/9100" || exit 0
         printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3
-        grep -qx 'lamppost_driver_up 1' <&3
+        exec grep -qx 'lamppost_driver_up 1' <&3
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
+  # A hung server cannot shut down, so the pod's grace period would only delay the restart.
+  terminationGracePeriodSeconds: 1
 {{- end }}
 
 {{/* The server continues until the Service has stopped sending new connections. */}}
