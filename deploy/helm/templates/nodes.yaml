@@ -94,8 +94,9 @@ spec:
     # Tells a service mesh not to expect only gRPC: replicas also forward Redis connections to this port.
     - {name: api, port: 8000, targetPort: api, appProtocol: tcp}
 ---
-# Leads clients to a ready pod. The clients of a pair can use any pod while there is a primary. The affinity lets a
-# client read its own writes in the other cases: during a network partition, and in a cluster.
+# Routes clients to a ready pod. In a cluster, and in a pair during a split brain, a client needs the affinity to read
+# its own writes. But after the loss of a host, the affinity sends each retry to the lost pod until Kubernetes notices
+# the loss. A witness prevents split brain, so a pair with a witness has no affinity.
 apiVersion: v1
 kind: Service
 metadata:
@@ -103,9 +104,13 @@ metadata:
   labels:
     {{- include "lamppost.labels" $kv | nindent 4 }}
 spec:
+  {{- if include "lamppost.witnessUrl" . }}
+  sessionAffinity: None
+  {{- else }}
   sessionAffinity: ClientIP
   sessionAffinityConfig:
     clientIP: {timeoutSeconds: 86400}
+  {{- end }}
   selector:
     {{- include "lamppost.selector" $kv | nindent 4 }}
   ports:
