@@ -1,62 +1,87 @@
 """The Helm chart and the commands of docs/pair/kubernetes.md. ./run chart runs these tests."""
 
+import dataclasses
+import glob
 import json
 import os
+import pathlib
 import re
 import signal
 import subprocess
+import sys
+import tarfile
 import time
 import unittest
+import urllib.error
 import urllib.request
 
 import hosts
-from chart_control_plane import ETCD, ApiError, ControlPlane, write
-from chart_dns import Dns, resolv_conf
-from chart_kubelet import ASSIGNED_IDS, Kubelet
+from chart_cluster import ETCD, TOP, ApiError, Cluster, kernel_settings, write, write_kubeconfig
 
-TOP = os.environ["LAMPPOST_TOP"]
 WORK = os.environ["LAMPPOST_WORK"]
 PROGRAMS = f"{WORK}/programs"
+IMAGE = "registry.example/lamppost"
 VERSION = "7.8.9-test"
+NEXT_VERSION = "7.9.0-test"
 LIMIT_S = 300
-# The API server cannot reach a kubelet, so `kubectl exec POD -- COMMAND` enters the container directly.
-SHELL = """set -euo pipefail
-helm() { "$HELM" "$@"; }
-kubectl() {
-  case $1 in
-    exec) sh "exec-$2" "${@:4}" ;;
-    *) "$KUBECTL" "$@" ;;
-  esac
-}
-"""
-api = None
-dns = None
+GRACE_PERIOD_S = 75
+KILL_DELAY_S = 4  # The kubelet waits at least 2 s between SIGTERM and SIGKILL, and needs time for its own work.
+CLIENT_COUNT = 8
+ASSIGNED_IDS = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
+cluster = None
 
 
 def pack_chart(version):
     """Returns the path of the packed chart."""
-    subprocess.run([os.environ["HELM"], "package", f"{TOP}/deploy/helm", "--version", version, "--app-version", version,
+    subprocess.run(["helm", "package", f"{TOP}/deploy/helm", "--version", version, "--app-version", version,
                     "--destination", WORK], check=True, stdout=subprocess.DEVNULL)
     return f"{WORK}/lamppost-{version}.tgz"
 
 
+def unpack_programs(image):
+    """Takes lamppost, with its libraries, from the last layer of the image."""
+    with tarfile.open(image) as archive:
+        (entry,) = json.load(archive.extractfile("manifest.json"))
+        with tarfile.open(fileobj=archive.extractfile(entry["Layers"][-1])) as layer:
+            layer.extractall(PROGRAMS, [member for member in layer if re.match("usr/(bin|lib)/lamppost", member.name)])
+
+
+def add_policy(kind, version, name, resource, rules):
+    """Adds an admission policy for the creation of `resource` in all namespaces."""
+    path = f"/apis/admissionregistration.k8s.io/{version}/{kind}admission"
+    match = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
+    cluster.call("POST", path + "policies",
+                 {"metadata": {"name": name}, "spec": {"matchConstraints": {"resourceRules": [match]}} | rules})
+    actions = {"validationActions": ["Deny"]} if kind == "validating" else {}
+    cluster.call("POST", path + "policybindings", {"metadata": {"name": name}, "spec": {"policyName": name} | actions})
+
+
 def setUpModule():
-    global api, dns
-    os.makedirs(PROGRAMS)
-    subprocess.run(["tar", "-xzf", os.environ["LAMPPOST_ARCHIVE"], "-C", PROGRAMS, "--strip-components=1"], check=True)
-    write(f"{WORK}/resolv.conf", "")
-    subprocess.run(["mount", "--bind", f"{WORK}/resolv.conf", "/etc/resolv.conf"], check=True)
-    os.makedirs("/run/netns", exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "netns", "/run/netns"], check=True)
-    api = ControlPlane(WORK)
-    unittest.addModuleCleanup(api.close)
-    dns = Dns(api)
+    global cluster
+    settings = kernel_settings()
+    unittest.addModuleCleanup(lambda: unittest.TestCase().assertEqual(
+        kernel_settings(), settings, "the kernel's settings have changed"))
+    unpack_programs(os.environ["LAMPPOST_IMAGE"])
+    cluster = Cluster(WORK, os.environ["LAMPPOST_IMAGE"], [f"{IMAGE}:{VERSION}", f"{IMAGE}:{NEXT_VERSION}"])
+    # See NamespaceTest.hold.
+    add_policy("validating", "v1", "hold", "pods/binding", {"validations": [
+        {"expression": "!request.name.matches(namespaceObject.metadata.annotations.held)"}]})
+    # Assigns ids to pods that have none, as OpenShift does.
+    ids = ", ".join(f"{name}: {value}" for name, value in ASSIGNED_IDS.items())
+    add_policy("mutating", "v1beta1", "ids", "pods", {
+        "reinvocationPolicy": "Never",
+        "matchConditions": [{"name": "no-user", "expression": "!has(object.spec.securityContext.runAsUser)"}],
+        "mutations": [{"patchType": "ApplyConfiguration", "applyConfiguration": {
+            "expression": "Object{spec: Object.spec{securityContext: Object.spec.securityContext{" + ids + "}}}"}}]})
+
+
+def page():
+    return pathlib.Path(TOP, "docs/pair/kubernetes.md").read_text("utf-8")
 
 
 def documented(section):
     """Returns the sh blocks of a section of docs/pair/kubernetes.md."""
-    with open(f"{TOP}/docs/pair/kubernetes.md", encoding="utf-8") as file:
-        text = re.search(rf"(?ms)^## {section}\n(.*?)(?=^## |\Z)", file.read())[1]
+    text = re.search(rf"(?ms)^## {section}\n(.*?)(?=^## |\Z)", page())[1]
     return re.findall(r"(?ms)^```sh\n(.*?)^```", text)
 
 
@@ -71,27 +96,35 @@ class NamespaceTest(unittest.TestCase):
         self.path = f"/api/v1/namespaces/{self.namespace}"
         self.work = f"{WORK}/{self.namespace}"
         os.makedirs(self.work)
-        api.create_namespace(self.namespace)
-        api.write_kubeconfig(f"{self.work}/kubeconfig", self.namespace)
-        write(f"{WORK}/resolv.conf", resolv_conf(self.namespace))
-        self.environment = {name: os.environ[name] for name in ["HELM", "KUBECTL"]} | {
-            "PATH": f"{PROGRAMS}/bin:{os.environ['PATH']}", "HOME": WORK, "KUBECONFIG": f"{self.work}/kubeconfig",
-            "CHART": pack_chart(VERSION), "IMAGE": "registry.example/lamppost", "ETCD": ETCD,
+        labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+        cluster.call("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace, "labels": labels}})
+        self.hold()
+        write_kubeconfig(f"{self.work}/kubeconfig", self.namespace)
+        self.environment = {
+            "PATH": f"{PROGRAMS}/usr/bin:{os.environ['PATH']}", "HOME": WORK, "KUBECONFIG": f"{self.work}/kubeconfig",
+            "LOCALDOMAIN": f"{self.namespace}.svc.cluster.local",
+            "CHART": pack_chart(VERSION), "IMAGE": IMAGE, "ETCD": ETCD,
         }
-        self.addCleanup(self.sh, "kubectl delete statefulsets,deployments,pods --all --force --wait=false")
+        self.addCleanup(self.sh, "kubectl delete statefulsets,deployments,pods --all --now --wait=false")
+
+    def hold(self, *names):
+        """Keeps the new pods with these names pending, and releases all others. A name is a regular expression."""
+        cluster.call("PATCH", self.path, {"metadata": {"annotations": {"held": f"^({'|'.join(names)})$"}}})
 
     def attempt(self, script):
-        return subprocess.run(["bash", "-c", SHELL + script], cwd=self.work, env=self.environment, text=True,
-                              stdin=subprocess.DEVNULL, capture_output=True, timeout=2 * LIMIT_S, check=False)
+        return subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=self.work, env=self.environment,
+                              text=True, stdin=subprocess.DEVNULL, capture_output=True, timeout=2 * LIMIT_S,
+                              check=False)
 
     def sh(self, script):
         result = self.attempt(script)
-        self.assertEqual(result.returncode, 0, f"{script}\n{result.stdout}{result.stderr}{self.details()}")
+        if result.returncode != 0:
+            self.fail(f"exit status {result.returncode}: {script}\n{result.stdout}{result.stderr}{self.details()}")
         return result.stdout
 
-    def wait_for(self, what, condition):
+    def wait_for(self, what, condition, limit_s=LIMIT_S):
         try:
-            return hosts.wait_for(what, lambda: condition() or time.sleep(0.5), LIMIT_S)
+            return hosts.wait_for(what, lambda: condition() or time.sleep(0.5), limit_s)
         except AssertionError as error:
             raise AssertionError(f"{error}{self.details()}") from None
 
@@ -102,8 +135,12 @@ class NamespaceTest(unittest.TestCase):
 class ManifestTest(NamespaceTest):
     """The API server validates the objects. No pod runs."""
 
+    def setUp(self):
+        super().setUp()
+        self.hold(".*")
+
     def test_every_set_of_values_gives_restricted_pods(self):
-        api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
+        cluster.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
             "metadata": {"name": "podmonitors.monitoring.coreos.com"},
             "spec": {
                 "group": "monitoring.coreos.com", "scope": "Namespaced",
@@ -158,8 +195,8 @@ class ManifestTest(NamespaceTest):
         spec = template["spec"]
         if spec["containers"][0]["name"] != "server":  # A StatefulSet adds this volume to its pods.
             spec = spec | {"volumes": [*spec["volumes"], {"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]}
-        self.wait_for("the service account", lambda: api.items(f"{self.path}/serviceaccounts"))
-        return api.call("POST", f"{self.path}/pods?dryRun=All", {"metadata": {"name": "probe"}, "spec": spec})
+        self.wait_for("the service account", lambda: cluster.items(f"{self.path}/serviceaccounts"))
+        return cluster.call("POST", f"{self.path}/pods?dryRun=All", {"metadata": {"name": "probe"}, "spec": spec})
 
     def test_dependencies_share_no_names_or_pods(self):
         dependencies = [{"name": "lamppost", "version": VERSION} | more
@@ -210,6 +247,14 @@ class ManifestTest(NamespaceTest):
         (node,) = install("witness.url=http://elsewhere:8000")
         assert_names(node, "http://elsewhere:8000")
 
+    def test_service_has_affinity_unless_a_witness_protects_the_pair(self):
+        for release, settings, expected in [("a", "shape=pair", "ClientIP"), ("a", "witness.enabled=true", "None"),
+                                            ("a", "shape=pair", "ClientIP"), ("a", "witness.url=http://w:1", "None"),
+                                            ("b", "shape=cluster", "ClientIP")]:
+            self.sh(f'helm upgrade --install {release} "$CHART" --set {settings}')
+            service = cluster.call("GET", f"{self.path}/services/{release}-lamppost")
+            self.assertEqual(service["spec"]["sessionAffinity"], expected, settings)
+
     def test_shape_cannot_change(self):
         for before, after in ("pair", "cluster"), ("cluster", "pair"):
             self.sh(f'helm install {before} "$CHART" --set shape={before}')
@@ -238,23 +283,90 @@ class ManifestTest(NamespaceTest):
             self.assertIn(message, result.stderr)
 
 
+@dataclasses.dataclass(frozen=True)
+class Pod:
+    """The state of a pod at one moment. Two states are equal if they belong to the same pod."""
+
+    name: str
+    uid: str
+    host: str = dataclasses.field(compare=False)
+    address: str = dataclasses.field(compare=False)
+    is_ready: bool = dataclasses.field(compare=False)
+    is_deleted: bool = dataclasses.field(compare=False)
+    running: list = dataclasses.field(compare=False)  # The names of the containers that are running.
+    restarts: int = dataclasses.field(compare=False)
+    container: dict = dataclasses.field(compare=False, repr=False)
+
+    @staticmethod
+    def of(manifest):
+        metadata, spec, status = manifest["metadata"], manifest["spec"], manifest["status"]
+        containers = status.get("initContainerStatuses", []) + status.get("containerStatuses", [])
+        conditions = {each["type"]: each["status"] for each in status.get("conditions", [])}
+        return Pod(metadata["name"], metadata["uid"], spec.get("nodeName"), status.get("podIP"),
+                   conditions.get("Ready") == "True", "deletionTimestamp" in metadata,
+                   [each["name"] for each in containers if "running" in each["state"]],
+                   sum(each["restartCount"] for each in containers), spec["containers"][0])
+
+    def pid(self):
+        """Returns the id that process 1 of the running container has outside of the host."""
+        for process in map(pathlib.Path, glob.glob("/proc/[0-9]*")):
+            try:
+                if (re.search(r"(?m)^NSpid:.*\t1$", (process / "status").read_text())
+                        and f"/{self.uid}/containers/" in (process / "mountinfo").read_text()):
+                    return int(process.name)
+            except OSError:
+                pass  # The process has exited.
+        raise AssertionError(f"{self.name} has no process")
+
+
 class ClusterTest(NamespaceTest):
     """The pods run."""
 
     def setUp(self):
         super().setUp()
-        self.kubelet = Kubelet(api, self.namespace, PROGRAMS, self.work)
-        self.addCleanup(lambda: self.assertEqual(self.kubelet.errors, []))
-        self.addCleanup(self.kubelet.close)
-        self.addCleanup(dns.thaw)
+        for host in list(cluster.hosts) * 8:
+            cluster.add_volume(host)
+        self.addCleanup(cluster.thaw_dns)
         self.written = []
         self.is_pair = True
+        self.expected_restarts = {}
 
     def details(self):
-        return "\n".join(["", *self.kubelet.errors, self.attempt("tail -n 25 *.log").stdout])
+        return "\n" + self.attempt("""
+            kubectl get pods --output wide
+            kubectl events --types Warning | tail -n 20
+            for pod in $(kubectl get pods --output name); do
+              timeout 10 kubectl logs "$pod" --all-containers --prefix --tail 25 || true
+            done""").stdout
+
+    def pods(self):
+        return [Pod.of(manifest) for manifest in cluster.items(f"{self.path}/pods")]
 
     def pod(self, ordinal):
-        return self.kubelet.pods[f"lamppost-{ordinal}"]
+        """Waits until the pod exists."""
+        name = f"lamppost-{ordinal}"
+        return self.wait_for(name, lambda: next((pod for pod in self.pods() if pod.name == name), None))
+
+    def wait_for_new_pod(self, ordinal, before):
+        self.wait_for(f"a new pod {ordinal}", lambda: (pod := self.pod(ordinal)) != before and pod.running)
+
+    def passes_liveness_probe(self, ordinal):
+        pod = self.pod(ordinal)
+        command = pod.container["livenessProbe"]["exec"]["command"]
+        return subprocess.run(["kubectl", "exec", pod.name, "--", *command],
+                              env=self.environment, capture_output=True, timeout=LIMIT_S, check=False).returncode == 0
+
+    def start_tool(self, host=None, claim=None):
+        """Starts the pod lamppost-tool, which has the image and the user of the nodes, and only sleeps."""
+        spec = json.loads(self.sh("kubectl get statefulset lamppost --output json"))["spec"]["template"]["spec"]
+        container = {key: spec["containers"][0][key] for key in ("name", "image", "securityContext")}
+        cluster.call("POST", f"{self.path}/pods", {"metadata": {"name": "lamppost-tool"}, "spec": {
+            "nodeName": host, "securityContext": spec["securityContext"], "terminationGracePeriodSeconds": 1,
+            "automountServiceAccountToken": False, "enableServiceLinks": False,
+            "containers": [container | {"command": ["sleep", "infinity"],
+                                        "volumeMounts": [{"name": "data", "mountPath": "/var/lib/lamppost"}]}],
+            "volumes": [{"name": "data"} | ({"persistentVolumeClaim": {"claimName": claim}} if claim else {})]}})
+        self.wait_for("the pod with the tools", lambda: self.pod("tool").is_ready)
 
     def cli(self, ordinal, words):
         return f"lamppost --node lamppost-{ordinal}.lamppost-nodes:8000 {words}"
@@ -277,16 +389,20 @@ class ClusterTest(NamespaceTest):
     def restart(self, ordinals, lost=(), held=()):
         """Deletes pods at once, and the volumes of `lost`. Waits until all but `held` have started again."""
         before = {ordinal: self.pod(ordinal) for ordinal in ordinals}
-        names = {pod.name for pod in before.values()}
-        self.kubelet.held |= names
+        names = [pod.name for pod in before.values()]
+        still_held = [f"lamppost-{ordinal}" for ordinal in held]
+        self.hold(*names, *still_held)
         for ordinal in lost:
+            # The new volume is on the same host. Otherwise its pod could take the host of a pending pod's volume.
+            cluster.add_volume(before[ordinal].host, {"namespace": self.namespace, "name": f"data-lamppost-{ordinal}"})
             self.sh(f"kubectl delete pvc data-lamppost-{ordinal} --wait=false")
         # kubectl would watch the names, which the StatefulSet gives to new pods at once.
         self.sh("kubectl delete pod --wait=false " + " ".join(names))
-        self.wait_for("the old pods to end", lambda: not any(pod.is_alive() for pod in before.values()))
-        self.kubelet.held = {f"lamppost-{ordinal}" for ordinal in held}
+        self.wait_for("the old pods to end before they are killed",
+                      lambda: set(before.values()).isdisjoint(self.pods()), GRACE_PERIOD_S - 5)
+        self.hold(*still_held)
         for ordinal in set(ordinals) - set(held):
-            self.wait_for(f"a new pod {ordinal}", lambda i=ordinal: self.pod(i) is not before[i])
+            self.wait_for_new_pod(ordinal, before[ordinal])
             self.assertNotEqual(self.pod(ordinal).address, before[ordinal].address)
 
     def assert_has_data(self, ordinal):
@@ -298,8 +414,7 @@ class ClusterTest(NamespaceTest):
         """Each pod has all earlier writes as soon as it is ready, and then replicates a new write to all others."""
         names = {f"lamppost-{ordinal}" for ordinal in range(count)}
         for ordinal in range(count):
-            self.wait_for(f"pod {ordinal} to be ready",
-                          lambda i=ordinal: f"lamppost-{i}" in self.kubelet.pods and self.pod(i).is_ready)
+            self.wait_for(f"pod {ordinal} to be ready", lambda i=ordinal: self.pod(i).is_ready)
             self.assert_has_data(ordinal)
 
         def agree():
@@ -314,7 +429,8 @@ class ClusterTest(NamespaceTest):
             self.written.append(f"key-{len(self.written)}")
             self.sh(self.cli(ordinal, f"--timeout 60s put {self.written[-1]} value --replicas {count}"))
         self.wait_for("equal content hashes after new writes", agree)
-        self.assertEqual([self.pod(ordinal).restarts for ordinal in range(count)], [0] * count, self.details())
+        if restarted := [pod for pod in self.pods() if pod.restarts != self.expected_restarts.get(pod, 0)]:
+            self.fail(f"unexpected restarts: {restarted}{self.details()}")
 
     def assert_protected(self):
         for ordinal in range(2):
@@ -324,12 +440,12 @@ class ClusterTest(NamespaceTest):
     def assert_waits(self, ordinals):
         """The pods ask for a source of data several times, and neither become ready nor answer clients."""
         for ordinal in ordinals:
-            self.wait_for(f"pod {ordinal} to start", lambda i=ordinal: self.pod(i).container)
+            self.wait_for(f"pod {ordinal} to start", lambda i=ordinal: self.pod(i).running)
         for _ in range(6):
             for ordinal in ordinals:
                 result = self.attempt(f"lamppost --node {self.pod(ordinal).address}:8000 --timeout 2s get key-0")
-                self.assertEqual(result.returncode, 3, result.stderr + self.details())
-                self.assertFalse(self.pod(ordinal).was_ready)
+                self.assertEqual(result.returncode, 3, result.stderr)
+                self.assertEqual(self.pod(ordinal).running, ["join"])
             time.sleep(2)
 
     def test_cluster(self):
@@ -363,17 +479,18 @@ class ClusterTest(NamespaceTest):
         redis = "redis-cli -h lamppost --tls --cacert tls/ca.crt"
         self.assertIn("NOAUTH", self.attempt(f"{redis} GET key-0").stdout)
         self.assertEqual(self.sh(f"{redis} --pass $(cat tls/app.token) GET key-0"), "value\n")
-        self.sh(f"lamppost --node lamppost.{self.namespace}.svc:8000 get key-0")
+        self.sh(f"kubectl exec lamppost-0 -- lamppost --node lamppost.{self.namespace}.svc:8000 get key-0")
         self.check_new_secret()
         self.load(20000)  # Empty nodes get so many keys in a full Sync.
         self.check_restart_with_stale_names(2)
         self.check_pod_waits_for_missed_writes()
 
-        before = self.pod(1)
+        find_volume = "kubectl get pvc data-lamppost-1 --output jsonpath={.spec.volumeName}"
+        before, volume = self.pod(1), self.sh(find_volume)
         self.sh(documented("Replace a volume")[0])
-        self.wait_for("a new pod", lambda: self.pod(1) is not before)
+        self.wait_for_new_pod(1, before)
         self.assert_converges(2)
-        self.assertNotEqual(self.pod(1).volumes["data"], before.volumes["data"])
+        self.assertNotEqual(self.sh(find_volume), volume)
 
         self.check_upgrade()
         self.check_function_servers()
@@ -382,14 +499,14 @@ class ClusterTest(NamespaceTest):
         self.sh(documented("Install")[0].replace("--wait", "--wait --set witness.enabled=true", 1))
         self.assert_converges(2)
         self.assert_protected()
-        self.assertEqual(len({pod.spec["nodeName"] for pod in self.kubelet.pods.values()}), 3)
+        self.assertEqual(len({pod.host for pod in self.pods()}), 3)
         self.check_disruption_budget("witness-0", 2)
         self.check_upgrade_waits_for_the_witness()
         self.check_only_one_side_of_a_cut_is_ready()
 
         before = self.pod("witness-0")
         self.sh(documented("Replace a volume")[0].replace("lamppost-1", before.name))
-        self.wait_for("a new witness", lambda: self.pod("witness-0") is not before)
+        self.wait_for_new_pod("witness-0", before)
         status = "kubectl exec lamppost-witness-0 -- lamppost --timeout 2s -o json status"
         self.wait_for("the pair's record and its registration",
                       lambda: json.loads(self.attempt(status).stdout or "{}").get("keys") == 2)
@@ -424,25 +541,133 @@ class ClusterTest(NamespaceTest):
         inside = "kubectl exec shop-lamppost-1 --"
         self.assertEqual(int(self.sh(f"{inside} id -u")), ASSIGNED_IDS["runAsUser"])
         self.assertIn("shop-lamppost-0", self.sh(f"{inside} lamppost member list"))
+        self.sh("helm uninstall shop --wait; kubectl get pvc data-shop-lamppost-0 data-shop-lamppost-1")
 
-    def test_liveness_fails_only_for_a_node_that_hangs(self):
-        self.sh('helm install lamppost "$CHART" --set replicas=1')
-        self.assert_converges(1)
-        container = self.pod(0).container
-        self.assertTrue(container.passes(container.spec["livenessProbe"]))
-        container.signal(signal.SIGSTOP)
-        self.assertFalse(container.passes(container.spec["livenessProbe"]))
-        container.signal(signal.SIGCONT)
+    def test_hung_servers_are_restarted(self):
+        self.sh('helm install lamppost "$CHART" --set image.repository="$IMAGE" --wait '
+                '--set witness.enabled=true,functions.replicas=1,functions.requestStore="etcd://$ETCD/hung"')
+        self.assert_converges(2)
+        hung = [pod for pod in self.pods() if pod.name != "lamppost-0"]
+        self.assertEqual(len(hung), 3)
+        probe = hung[0].container["livenessProbe"]
+        limit_s = (probe["periodSeconds"] * probe["failureThreshold"] + probe["timeoutSeconds"]
+                   + probe["terminationGracePeriodSeconds"] + KILL_DELAY_S)
+        self.assertIn(f"kills it after at most {limit_s} seconds", page())
+        pids = [pod.pid() for pod in hung]
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        start = time.monotonic()
+        self.wait_for("the kills", lambda: not any(os.path.exists(f"/proc/{pid}") for pid in pids), limit_s)
+        print(f"killed after {time.monotonic() - start:.0f} s ... ", end="", file=sys.stderr)
+        self.wait_for("the restarts", lambda: all(pod.restarts for pod in self.pods() if pod in hung))
+        # lamppost-0 was not allowed to serve in all that time, but it did not hang.
+        self.expected_restarts = {pod: 1 for pod in hung}
+        self.assert_converges(2)
+        self.assert_protected()
+
+    def test_host_loss_with_a_witness(self):
+        self.sh(documented("Install")[0].replace("--wait", "--wait --set witness.enabled=true", 1))
+        self.assert_protected()
+        self.start_clients(self.pod("witness-0").host)
+        replica, primary = self.replica_and_primary()
+        self.check_clients_move(replica)
+        self.power_on(replica)
+        self.assert_protected()
+        self.check_clients_move(primary)
+
+        # That host never returns, and a new one takes its place.
+        before = self.pod(primary)
+        self.environment["HOST"] = before.host
+        replacement, removal = documented("Replace a volume")
+        self.sh(removal + replacement.replace("lamppost-1", before.name))
+        cluster.hosts[before.host].power_on()
+        self.wait_for_new_pod(primary, before)
+        self.stop_clients()
+        self.assert_converges(2)
+        self.assert_protected()
+
+    def test_host_loss_without_a_witness(self):
+        self.sh(documented("Install")[0])
+        (spare,) = set(cluster.hosts) - {self.pod(0).host, self.pod(1).host}
+        self.start_clients(spare)
+        # All clients have one address, so the affinity ties them to the same pod.
+        sockets = f"ss --no-header --tcp state established dst {self.pod('tool').address}"
+        connections = [len(self.sh(f"nsenter --target {self.pod(ordinal).pid()} --net {sockets}").splitlines())
+                       for ordinal in range(2)]
+        self.assertCountEqual(connections, [0, CLIENT_COUNT])
+        lost = connections.index(CLIENT_COUNT)
+        gaps = self.gaps_after_power_loss(lost)
+        # Kubernetes declares a host lost after 50 s without a heartbeat, and looks for such hosts every 5 s.
+        self.assertLess(gaps[-1], 65, gaps)
+        self.stop_clients()
+        self.power_on(lost)
+        self.assert_converges(2)
+
+    def replica_and_primary(self):
+        return (1, 0) if self.status(0)["pair"]["primary"] == "lamppost-0" else (0, 1)
+
+    def start_clients(self, host):
+        """Starts Redis clients of the Service in the network of a pod. They retry with a timeout of 2 s."""
+        self.start_tool(host)
+        with open(f"{self.work}/acknowledged", "wb") as output:
+            self.clients = subprocess.Popen(
+                ["nsenter", f"--target={self.pod('tool').pid()}", "--net", sys.executable,
+                 f"{TOP}/tests/deploy/chart_clients.py", "lamppost", str(CLIENT_COUNT), "2"],
+                env=self.environment, stdout=output)
+        self.addCleanup(self.stop_clients)
+        self.gaps_since(time.monotonic())
+
+    def stop_clients(self):
+        self.clients.kill()
+        self.clients.wait()
+        self.written += [key for _, key, _, _ in self.acknowledged()]
+
+    def acknowledged(self):
+        return re.findall(r"(\d+) (\S+) (\S+) (\S+)\n", pathlib.Path(self.work, "acknowledged").read_text("utf-8"))
+
+    def gaps_since(self, moment):
+        """Waits until each client has completed a write that it began after `moment`. Returns the sorted delays."""
+        def gaps():
+            first = {client: round(float(end) - moment, 1)
+                     for client, _, start, end in reversed(self.acknowledged()) if float(start) > moment}
+            return len(first) == CLIENT_COUNT and sorted(first.values())
+
+        return self.wait_for("a write of each client", gaps)
+
+    def gaps_after_power_loss(self, ordinal):
+        host = cluster.hosts[self.pod(ordinal).host]
+        self.addCleanup(cluster.wait_for_hosts)
+        self.addCleanup(host.power_on)
+        gaps = self.gaps_since(host.power_off())
+        print(f"writes resumed after {gaps} s ... ", end="", file=sys.stderr)
+        return gaps
+
+    def check_clients_move(self, ordinal):
+        gaps = self.gaps_after_power_loss(ordinal)
+        # The Service still leads to both pods, and picks one at random. So one client in about a hundred gets the lost
+        # pod seven times in a row. With the affinity, all clients would be late.
+        self.assertLess(gaps[-3], 15, gaps)
+        self.written.append(f"key-{len(self.written)}")
+        self.sh("kubectl exec lamppost-tool -- lamppost --timeout 15s --node "
+                f"lamppost-{ordinal}.lamppost-nodes:8000,lamppost-{1 - ordinal}.lamppost-nodes:8000 "
+                f"put {self.written[-1]} value")
+
+    def power_on(self, ordinal):
+        before = self.pod(ordinal)
+        cluster.hosts[before.host].power_on()
+        self.wait_for("the pod to start again",
+                      lambda: (pod := self.pod(ordinal)).address != before.address and pod.is_ready)
+        self.expected_restarts[before] = self.pod(ordinal).restarts
 
     def check_new_secret(self):
-        pods = [self.pod(0), self.pod(1)]
         steps = ["lamppost secret new | cat - tls/secret >tls/next && mv tls/next tls/secret", "sed -i 2d tls/secret"]
         for count, step in enumerate(steps, 1):
             self.sh(step + "\n" + documented("TLS and tokens")[1])
-            for pod in pods:
-                pod.write_files()
-                search = f"grep -c 'loaded the changed secret' {pod.log}"
-                self.wait_for("the new secret", lambda: int(self.attempt(search).stdout) >= count)
+            # The kubelet updates a pod's volumes when the pod changes, and otherwise only about once a minute.
+            self.sh(f"kubectl annotate pods --all --overwrite step={count}")
+            for ordinal in range(2):
+                logs = f"kubectl logs lamppost-{ordinal}"
+                self.wait_for("the new secret", lambda: self.sh(logs).count("loaded the changed secret") >= count)
         for ordinal in range(2):  # gRPC presents the new certificate up to a second later.
             self.sh(f"kubectl exec lamppost-{ordinal} -- lamppost --timeout 30s scan --count")
         self.assert_converges(2)
@@ -453,24 +678,24 @@ class ClusterTest(NamespaceTest):
         self.assertTrue(self.pod(2).is_ready)
         self.assert_converges(3)
         self.assertEqual([self.pod(0), self.pod(1)], before, "existing pods have restarted")
-        self.assertEqual(len({self.pod(ordinal).spec["nodeName"] for ordinal in range(3)}), 3)
+        self.assertEqual(len({self.pod(ordinal).host for ordinal in range(3)}), 3)
 
     def check_restart_with_stale_names(self, count, lost=()):
-        """The names lead to the old addresses, and so to other pods, until the pods with data are ready."""
-        dns.freeze()
+        """The names lead to the old addresses until the pods with data are ready."""
+        cluster.freeze_dns()
         self.restart(range(count), lost)
         for ordinal in set(range(count)) - set(lost):
             self.wait_for(f"pod {ordinal} to be ready", lambda i=ordinal: self.pod(i).is_ready)
-        dns.thaw()
+        cluster.thaw_dns()
         self.assert_converges(count)
 
     def check_pod_waits_for_missed_writes(self):
         """The peer still calls the old address of a restarted pod."""
-        dns.freeze()
+        cluster.freeze_dns()
         self.restart([1])
         self.written.append("key-999999")
         self.sh(self.cli(0, f"put {self.written[-1]} value"))
-        self.wait_for("the pod to start", lambda: self.pod(1).container and self.pod(1).container.spec["name"] == "node")
+        self.wait_for("the pod to start", lambda: self.pod(1).running == ["node"])
 
         def uptime_s():
             status = self.attempt("kubectl exec lamppost-1 -- lamppost --timeout 2s -o json status").stdout
@@ -479,42 +704,44 @@ class ClusterTest(NamespaceTest):
         self.wait_for("several probes", lambda: uptime_s() > 10)
         is_ready = self.pod(1).is_ready
         self.assertTrue(not is_ready or uptime_s() >= 45, "a pod is ready although it lacks a write")
-        dns.thaw()
+        cluster.thaw_dns()
         self.wait_for("the pod to be in sync", lambda: self.status(1).get("converged"))
         self.assert_converges(2)
 
     def check_upgrade(self):
         before = [self.pod(ordinal) for ordinal in range(2)]
-        self.environment["CHART"] = pack_chart("7.9.0-test")
+        self.environment["CHART"] = pack_chart(NEXT_VERSION)
         self.sh(documented("Upgrade")[0])
         for ordinal in range(2):
-            self.assertIsNot(self.pod(ordinal), before[ordinal])
+            self.assertNotEqual(self.pod(ordinal), before[ordinal])
         self.assert_converges(2)
 
     def check_upgrade_waits_for_the_witness(self):
         """The new witness starts late, as after a slow download of its image."""
         self.assert_protected()
         before = [self.pod(0), self.pod(1), self.pod("witness-0")]
-        self.kubelet.held = {before[2].name}
-        self.environment["CHART"] = pack_chart("7.9.0-test")
+        pid = before[1].pid()
+        self.hold(before[2].name)
+        self.environment["CHART"] = pack_chart(NEXT_VERSION)
         self.sh(documented("Upgrade")[0].replace("--wait", "", 1))
         self.wait_for("the witness to stop, and a node's turn",
-                      lambda: not before[2].is_alive() and before[1].is_deleted.is_set())
+                      lambda: before[2] not in self.pods() and self.pod(1).is_deleted)
         for _ in range(10):
-            self.assertIsNone(before[1].container.process.poll(), "a node has stopped without its witness")
+            self.assertTrue(os.path.exists(f"/proc/{pid}"), "a node has stopped without its witness")
             self.assertEqual(self.sh(f"redis-cli -h {before[0].address} GET key-0"), "value\n")
             time.sleep(1)
-        self.kubelet.held = set()
+        self.hold()
         self.sh("kubectl rollout status statefulset lamppost --timeout=5m")
-        self.assertTrue(set(before).isdisjoint(self.kubelet.pods.values()))
+        self.assertTrue(set(before).isdisjoint(self.pods()))
         self.assert_converges(2)
 
     def check_only_one_side_of_a_cut_is_ready(self):
         self.assert_protected()
         pods = [self.pod(0), self.pod(1)]
-        route = f"ip -n {pods[0].link} route %s blackhole {pods[1].address}"
+        route = f"nsenter --target {pods[0].pid()} --net ip route %s blackhole {pods[1].address}"
         self.sh(route % "add")
-        self.wait_for("one ready pod", lambda: sum(pod.is_ready for pod in pods) == 1)
+        self.wait_for("one ready pod", lambda: self.pod(0).is_ready != self.pod(1).is_ready)
+        pods = [self.pod(0), self.pod(1)]
         replies = {pod.is_ready: self.sh(f"redis-cli -h {pod.address} SET lock {pod.name} NX") for pod in pods}
         self.assertEqual({is_ready: reply.split()[0] for is_ready, reply in replies.items()},
                          {True: "OK", False: "LOADING"})
@@ -526,10 +753,10 @@ class ClusterTest(NamespaceTest):
         self.restart(["witness-0"], held=["witness-0"])
         self.restart([0], lost=[0], held=["witness-0", 0])
         self.wait_for("the other pod to be unready", lambda: not self.pod(1).is_ready)
-        self.kubelet.held.remove(before.name)
-        self.wait_for("a new pod", lambda: self.pod(0) is not before)
+        self.hold("lamppost-witness-0")
+        self.wait_for_new_pod(0, before)
         self.wait_for("the copy", lambda: self.status(1).get("converged") and self.status(1)["pair"].get("loss"))
-        self.kubelet.held = set()  # Only the witness can tell that the lost volume had no writes of its own.
+        self.hold()  # Only the witness can tell that the lost volume had no writes of its own.
         self.assert_converges(2)
         self.assert_protected()
 
@@ -537,15 +764,15 @@ class ClusterTest(NamespaceTest):
         def evict(ordinal):
             name = f"lamppost-{ordinal}"
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
-            api.call("POST", f"{self.path}/pods/{name}/eviction", eviction)
+            cluster.call("POST", f"{self.path}/pods/{name}/eviction", eviction)
 
         before = self.pod(evicted)
-        self.kubelet.held = {before.name}
+        self.hold(before.name)
         evict(evicted)
         with self.assertRaisesRegex(ApiError, "disruption budget"):
             evict(0)
-        self.kubelet.held = set()
-        self.wait_for("a new pod", lambda: self.pod(evicted) is not before)
+        self.hold()
+        self.wait_for_new_pod(evicted, before)
         self.assert_converges(count)
 
     def check_empty_pods_wait_for_the_pod_with_data(self):
@@ -553,8 +780,8 @@ class ClusterTest(NamespaceTest):
         self.restart([0, 1, 2], lost=[0, 1], held=[2])
         self.assert_waits([0, 1])
         self.restart([1], held=[2])  # A pod that waits can be deleted.
-        self.kubelet.held = set()
-        self.wait_for("a new pod", lambda: self.pod(2) is not before)
+        self.hold()
+        self.wait_for_new_pod(2, before)
         self.assert_converges(3)
 
     def check_removed_node_stays_removed(self):
@@ -567,21 +794,23 @@ class ClusterTest(NamespaceTest):
         self.wait_for("the pod to be unready", lambda: not self.pod(2).is_ready)
         self.assert_converges(2)
         # Like a filling node, this node is unready but alive.
-        container = self.pod(2).container
-        self.assertFalse(container.passes(container.spec["readinessProbe"]))
-        self.assertTrue(container.passes(container.spec["livenessProbe"]))
+        with self.assertRaisesRegex(urllib.error.HTTPError, "503"):
+            urllib.request.urlopen(f"http://{self.pod(2).address}:8000/healthz", timeout=60).close()
+        self.assertTrue(self.passes_liveness_probe(2))
         self.restart([2], lost=[2])
         self.assert_converges(3)
 
     def check_restore(self, count=3):
         self.sh(self.cli(1, "snapshot save backup.snapshot") + "\n" + self.cli(0, "del key-0"))
-        data = self.pod(0).volumes["data"] + "/data"
         self.sh(f"""helm upgrade lamppost "$CHART" --reuse-values --set replicas=0
             kubectl wait --for=delete pod/lamppost-{{0..{count - 1}}} --timeout=5m
-            kubectl delete pvc data-lamppost-{{1..{count - 1}}}
-            rm -r {data}
-            lamppost snapshot restore backup.snapshot --data-dir {data} --id lamppost-0
-            chown -R 800 {data}
+            kubectl delete pvc data-lamppost-{{1..{count - 1}}}""")
+        self.start_tool(claim="data-lamppost-0")
+        self.sh(f"""kubectl cp backup.snapshot lamppost-tool:backup.snapshot
+            kubectl exec lamppost-tool -- rm -r data
+            kubectl exec lamppost-tool -- lamppost snapshot restore backup.snapshot --data-dir data --id lamppost-0
+            kubectl exec lamppost-tool -- rm backup.snapshot
+            kubectl delete pod lamppost-tool
             helm upgrade lamppost "$CHART" --reuse-values --set replicas={count}""")
         self.assert_converges(count)
 
@@ -590,12 +819,13 @@ class ClusterTest(NamespaceTest):
         write(f"{self.work}/functions/look.json", json.dumps({"command": ["./look.sh"], "result": "text"}))
         write(f"{self.work}/functions/look.sh", "#!/bin/sh\nmktemp && cat /etc/lamppost/tls/*\n")
         self.sh(documented("Function servers")[0])
-        first, second = [pod for name, pod in self.kubelet.pods.items() if "functions" in name]
+        first, second = [pod for pod in self.pods() if "functions" in pod.name]
         self.sh("lamppost secret token tls/functions >tls/admin.token")
         call = "lamppost --server lamppost-functions:5000 --token-file tls/admin.token call look --request-id one"
         result = self.sh(call + " -o raw")
         self.assertEqual(result.split()[1:], self.sh("cat tls/access tls/functions").split())
-        self.assertEqual(len(set(self.sh("grep -ho 'message=serving [^ ]*' *-functions-*.log").splitlines())), 2)
+        logs = self.sh(f"kubectl logs {first.name}; kubectl logs {second.name}")
+        self.assertEqual(len(set(re.findall(r"message=serving \S*", logs))), 2)
         # New servers replay the outcome: a second run would create another file.
         self.sh(f"kubectl delete pod {first.name} {second.name}\n"
                 "kubectl rollout status deployment lamppost-functions --timeout=5m")

@@ -2,9 +2,10 @@
 # chart: test the Helm chart
 #
 # usage: ./run chart [TEST…]
-# As root: installs missing tools, builds the archive (or uses $ARCHIVE), and starts the control plane of Kubernetes in
-# its own namespaces. Installs the chart there, runs its pods as processes, and tests the commands of
-# docs/pair/kubernetes.md, restarts and lost volumes. TEST is the name of a test, such as chart_test.ManifestTest.
+# As root: installs missing tools, builds the image (or uses $IMAGE), and starts a Kubernetes cluster with three nodes
+# in its own namespaces. Installs the chart there, and tests the commands of docs/pair/kubernetes.md, restarts, lost
+# volumes and lost hosts. Changes neither the machine's network nor its kernel settings.
+# TEST is the name of a test, such as chart_test.ManifestTest.
 # Exit status 77: this system lacks the permissions or the tools.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -17,20 +18,23 @@ skip() {
   exit 77
 }
 
-# All processes, mounts and links of the tests end with these namespaces.
-isolated=(unshare --net --mount --pid --fork --kill-child --mount-proc)
+isolated=$LAMPPOST_TOP/tools/run.d/lib/isolated.sh
 [ "$(id -u)" = 0 ] || skip "needs root"
-need_packages chart
-"${isolated[@]}" ip link add pods type bridge || skip "cannot create namespaces with a network bridge"
+need_packages containers chart
+"$isolated" ip link add hosts type bridge || skip "cannot create namespaces with a network bridge"
 find_helm || skip "needs Helm: $WHY_NO_HELM"
 find_kubectl || skip "needs kubectl: $WHY_NO_KUBECTL"
-find_kube_apiserver || skip "needs kube-apiserver: $WHY_NO_KUBE_APISERVER"
+find_kubelet || skip "needs Kubernetes: $WHY_NO_KUBELET"
+find_coredns || skip "needs CoreDNS: $WHY_NO_COREDNS"
+find_containerd || skip "needs containerd: $WHY_NO_CONTAINERD"
+find_cni_plugins || skip "needs the CNI plugins: $WHY_NO_CNI_PLUGINS"
 
-LAMPPOST_ARCHIVE=${ARCHIVE:-$(./run package | sed -n '/-linux-.*\.tar\.gz$/p')}
+LAMPPOST_IMAGE=${IMAGE:-$(./run image)}
 LAMPPOST_WORK=$(mktemp -d)
 at_exit rm -rf "$LAMPPOST_WORK"
-export LAMPPOST_ARCHIVE LAMPPOST_WORK PYTHONPATH=$LAMPPOST_TOP/tests/deploy PYTHONDONTWRITEBYTECODE=1
+export LAMPPOST_IMAGE LAMPPOST_WORK PYTHONPATH=$LAMPPOST_TOP/tests/deploy PYTHONDONTWRITEBYTECODE=1
+# The control plane and kube-proxy are beside the kubelet, and ctr is beside containerd.
+PATH=${HELM%/*}:${KUBECTL%/*}:${KUBELET%/*}:${COREDNS%/*}:${CONTAINERD%/*}:$PATH
 [ $# -gt 0 ] || set -- chart_test
-# timeout is process 1, because Python would ignore signals in that place.
-step chart "${isolated[@]}" timeout --foreground 1h python3 -m unittest -v "$@"
+step chart "$isolated" timeout --foreground 1h python3 -m unittest -v "$@"
 print_summary

@@ -17,7 +17,8 @@
 #      ./run soak with 1,000 further seeds of a cluster, and with 10,000 of a pair without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
-#      ./run package again, with identical results; clusters with nodes of both builds; ./run docker
+#      ./run package again, with identical results; clusters with nodes of both builds;
+#      ./run chart and ./run docker, with the image of that release
 #   9. a build that compiles each file separately
 #  10. all unit tests and the main tests with real processes, with the sanitizers in all files; the I/O-free code, the
 #      shorter Python tests and some seeds of each simulator with GCC's sanitizers
@@ -172,6 +173,7 @@ if [ "$scope" = --all ]; then
   step "generated clients" generated_clients
   step playground playground
   step release ./run release --all
+  step chart env IMAGE="$(compgen -G 'dist/release/*-image.tar')" ./run chart
   step "second package, and nodes of both builds" package_again
   step docker env IMAGE="$(compgen -G 'dist/release/*-image.tar')" ./run docker
   read -r -a targets < <(all_targets)

@@ -1,8 +1,8 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
 # PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Docker Compose, Helm,
-# Kubernetes, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of
-# tests/redis/apps, the checker in tests/support/porcupine, and the etcd of the benchmark. The user's configuration
-# determines the registries. Container runtimes come from the packages of Debian 13.
+# Kubernetes, CoreDNS, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and
+# frameworks of tests/redis/apps, the checker in tests/support/porcupine, and the etcd of the benchmark. The user's
+# configuration determines the registries. Container runtimes come from the packages of Debian 13.
 # Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
@@ -22,6 +22,7 @@ ACTIONLINT_VERSION=1.7.12
 BUILDX_VERSION=0.34.1
 COMPOSE_VERSION=5.5.1
 HELM_VERSION=4.2.0
+COREDNS_VERSION=1.8.4
 KUBERNETES_VERSION=1.34.3
 DEBIAN_SUITE=trixie
 REDIS_8_VERSION=8.8.0
@@ -41,8 +42,8 @@ export CONTAINERD='' WHY_NO_CONTAINERD=''
 export COMPOSE='' DEBIAN_COMPOSE='' WHY_NO_COMPOSE='' WHY_NO_DEBIAN_COMPOSE=''
 export BUILDX='' DEBIAN_BUILDX='' WHY_NO_BUILDX='' WHY_NO_DEBIAN_BUILDX=''
 export DOCKER='' DOCKERD='' WHY_NO_DOCKER='' WHY_NO_DOCKERD=''
-export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
-export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
+export ACTIONLINT='' HELM='' KUBELET='' KUBECTL='' COREDNS='' CNI_PLUGINS=''
+export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBELET='' WHY_NO_KUBECTL='' WHY_NO_COREDNS='' WHY_NO_CNI_PLUGINS=''
 
 _probe_seconds=60
 _install_seconds=600
@@ -355,5 +356,7 @@ find_debian_buildx() { _find DEBIAN_BUILDX _debian_tool docker-buildx usr/libexe
 find_docker() { _find DOCKER _debian_tool docker-cli usr/bin/docker; }
 find_dockerd() { _find DOCKERD _debian_tool docker.io usr/sbin/dockerd; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
-find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }
+find_kubelet() { _find KUBELET _conda_tool kubernetes-server "$KUBERNETES_VERSION" kubelet; }
+find_coredns() { _find COREDNS _conda_tool coredns "$COREDNS_VERSION"; }
+find_cni_plugins() { _find CNI_PLUGINS _debian_tool containernetworking-plugins usr/lib/cni; }
 find_kubectl() { _find KUBECTL _conda_tool kubernetes-client "$KUBERNETES_VERSION" kubectl; }
