@@ -12,7 +12,7 @@
 #   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
 #      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
-# --all also adds, for releases and large changes (about six hours in all on 2 cores; needs Debian's libraries):
+# --all also adds, for releases and large changes (about seven hours in all on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow; the other examples of docs/reference/clients.md; ./run shop;
 #      ./run soak with 1,000 further seeds of a cluster, and with 10,000 of a pair without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
@@ -51,7 +51,7 @@ case $scope in
     shift
     ;;
   --all)
-    tests="lint, all tests and demo: about six hours on 2 cores"
+    tests="lint, all tests and demo: about seven hours on 2 cores"
     [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
     packages+=(playground package image release containers docker)
     shift
