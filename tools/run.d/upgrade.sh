@@ -21,4 +21,5 @@ need_packages upgrade
 find_grpc_python || die "cannot run the Python client without grpcio: $WHY_NO_GRPC_PYTHON"
 LAMPPOST_PACKAGE=${PACKAGE:-$(./run package | sed -n '/\.tar\.gz$/p')}
 export LAMPPOST_PACKAGE LAMPPOST_OLD_PACKAGE=$1 PYTHONPATH=clients/python
+say "upgrading and downgrading"
 "$GRPC_PYTHON" -B -m unittest -v tests.deploy.upgrade_test
