@@ -347,6 +347,22 @@ TEST_F(AbsentMemberTest, AnIncrementOfAFieldMeetsItsCollectedTombstone) {
   EXPECT_EQ(Rejoin(), (Values{{"hash.other", "1"}, {"later", "1"}}));
 }
 
+// One of B's increments has the same Lamport counter as the latest write of A.
+TEST_F(AbsentMemberTest, ACollectedTombstoneDeletesNoNewCounter) {
+  Cut();
+  Values expected = {{"later", "1"}};
+  for (int i = 0; i < 200; ++i) {
+    Write(kB, absl::StrCat("counter", i), action::Increment{1});
+    expected[absl::StrCat("counter", i)] = "1";
+  }
+  Put(kA, "deleted", "1");
+  Delete(kA, "deleted");
+  for (int i = 0; i < 20; ++i) Put(kA, "later", "1");
+  SetDiskShort(kA);
+  Pass(kGiveUpMs);
+  EXPECT_EQ(Rejoin(), expected);
+}
+
 // The new keys sort before the old ones, which fill B's disk.
 TEST_F(AbsentMemberTest, AMemberWithAFullDiskFirstDropsTheDeletedKeys) {
   for (int i = 0; i < 20; ++i) Put(kA, absl::StrCat("old", i), "1");

@@ -798,10 +798,14 @@ size_t Membership::CountHolders(const Timestamp& version) const {
   return members;
 }
 
+// The peer need not have the writes that this node already has. If the two have stopped waiting for each
+// other, this node's GC watermark includes deletions that the peer has never received.
 bool Membership::OthersMayKnowMore() const {
   return std::any_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
-    return !peer.is_retired() &&
-           (!peer.has_answered() || data_->gc_watermark().IsCoveredBy(peer.report().version_vector));
+    if (peer.is_retired()) return false;
+    VersionVector after_sync = data_->version_vector();
+    after_sync.RaiseAll(peer.report().version_vector);
+    return !peer.has_answered() || data_->gc_watermark().IsCoveredBy(after_sync);
   });
 }
 

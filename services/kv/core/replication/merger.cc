@@ -243,7 +243,11 @@ void Merger::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& 
   const absl::StatusOr<const Version*> held = table_->Find(key);
   if (!held.ok() || *held == nullptr || (*held)->amendments.empty() || (*held)->IsTombstone()) return;
   if (GcWatermarkFor(key, message).IsCoveredBy(RaisedBy(**held, {}))) return;
-  siblings_.emplace(key, Siblings{**held, CollectedTombstone(node_->me(), message.to)});
+  // The substitute takes the timestamp of the latest write that `to` covers. With this node's origin, it
+  // could have the same timestamp as a local write that the sender has not seen, and would delete that write.
+  const auto latest = std::ranges::max_element(message.to, {}, &VersionVector::Entry::second);
+  if (latest == message.to.end()) return;
+  siblings_.emplace(key, Siblings{**held, CollectedTombstone(latest->first, message.to)});
 }
 
 // Deletes each key in the message's range that the message does not contain, although `to` covers the key's
