@@ -181,7 +181,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"retry-runs-in-cut", {"once"}, kPair},
       {"deletion-skipped-in-cut", {"absent"}, kPair},
       {"claim-unnamed", {"linearizable"}, kWitness},
-      {"claim-absent", {"model", "vouch"}, 8687},
+      {"claim-absent", {"model", "vouch"}, kWitness, "claim_at_an_empty_witness.plan"},
       {"read-wins-claim", {"linearizable"}, kWitness},
       {"equal-record-keeps-version", {"linearizable"}, kWitness},
       {"claim-outlasts-return", {"linearizable"}, kWitness},
