@@ -29,8 +29,11 @@ services:
     pull_policy: never
     network_mode: none
     healthcheck: {disable: true}
-    # The password arrives as a file, because `docker inspect` shows environment variables.
+    # The password arrives as a file, because `docker inspect` shows environment variables. Compose cannot create that
+    # file if this service is read_only.
     configs: [{source: password, target: /new-password}]
+    # Compose 5 writes the file at each start, so a `start` without REDIS_PASSWORD would lose the password of `create`.
+    environment: {HAS_PASSWORD: "${REDIS_PASSWORD:+true}"}
     # Compose 2 copies that file only into a new container, and creates one only if the service's definition changes.
     # These labels are part of the definition, but Compose does not pass them to the engine.
     deploy: {labels: {password: "${REDIS_PASSWORD:-}"}}
@@ -48,7 +51,14 @@ services:
         }
         [ -e /nodes/secret ] || save /nodes/secret lamppost secret new
         save /witness/secret lamppost secret witness /nodes/secret
-        [ -z "$$(</new-password)" ] || save /nodes/password tr -d '\r' </new-password
+        password=$$(tr -d '\r' </new-password)
+        if [ -n "$$password" ]; then
+          save /nodes/password printf '%s\n' "$$password"
+          touch /password-saved
+        elif [ -n "$$HAS_PASSWORD" ] && [ ! -e /password-saved ]; then
+          echo "REDIS_PASSWORD was set for this container, but is now empty: set it again, or run up" >&2
+          exit 2
+        fi
         [ -e /nodes/password ] || save /nodes/password basenc --base16 <(head -c 32 /dev/urandom)
         user="default admin sha256:$$(printf %s "$$(</nodes/password)" | sha256sum | cut -c 1-64)"
         [ -e /nodes/access ] || save /nodes/access echo "$$user"

@@ -53,6 +53,8 @@ services:
     <<: *service
     command: lamppost --nodes 127.0.0.1:8000,127.0.0.1:8001,127.0.0.1:8002 console --listen 0.0.0.0:8080
     healthcheck: {test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8080"]}
+    # The console exits if no node responds at its start, and `restart` ignores depends_on.
+    restart: on-failure
     depends_on:
       a: {condition: service_healthy}
       b: {condition: service_healthy}

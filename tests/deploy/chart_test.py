@@ -270,6 +270,7 @@ class ManifestTest(NamespaceTest):
         for arguments, message in [("a --set replica=3", "replica"),
                                    ("a --set functions.replicas=2", "requestStore"),
                                    ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
+                                   ("a --set env.LAMPPOST_REDIS_PASSWORD=x", "LAMPPOST_REDIS_PASSWORD"),
                                    ("a --set shape=single", "shape"),
                                    ("a --set redis.mode=primary", "mode"),
                                    ("a --set replicas=3", "a pair has only two nodes"),

@@ -218,6 +218,21 @@ class PairWithCompose5Test(ContainerTest):
         self.assert_password(third, instead_of=second)
         self.assertEqual(self.service("b").output("redis-cli", "incr", "x"), "2\n")
 
+    def test_password_that_arrives_empty_is_never_used(self):
+        def start(*words, **variables):
+            return self.docker.run("compose", "--file", self.file, *words, variables=variables).returncode
+
+        self.compose("create", REDIS_PASSWORD="hunter1")
+        if start("start") != 0:  # Compose 5 writes the password into the container only now.
+            self.assertIn("REDIS_PASSWORD was set", self.compose("logs", "secrets"))
+            self.assertEqual(start("start", REDIS_PASSWORD="hunter1"), 0)
+        for node in "ab":
+            self.service(node).await_health()
+        self.assert_password("hunter1", instead_of="")
+        self.assertNotEqual(start("up", "--wait", REDIS_PASSWORD="\r"), 0)  # An empty line in a file from Windows.
+        self.up()
+        self.assert_password("hunter1", instead_of="")
+
     def test_counter_has_no_gaps_or_repeats(self):
         self.up()
         network = f"{self.project}_default"
@@ -305,10 +320,10 @@ class SingleContainerTest(ContainerTest):
         super().setUp()
         self.docker.output("network", "create", f"{self.project}_default")
 
-    def add_node(self, environment, *options, volume="data", target=VOLUME):
+    def add_node(self, environment, *options, volume="data", target=VOLUME, command=()):
         """`volume` is the name of a volume, or a directory of the host."""
         variables = [f"--env={name}={value}" for name, value in environment.items()]
-        return self.run_container("redis", f"--volume={volume}:{target}", *variables, *options)
+        return self.run_container("redis", f"--volume={volume}:{target}", *variables, *options, command=command)
 
     def directory(self):
         """Returns a new directory of the host, which belongs to root."""
@@ -434,19 +449,33 @@ class SingleContainerTest(ContainerTest):
 
     def test_refuses_a_volume_at_the_path_of_redis(self):
         self.assert_refuses(self.add_node(NODE | PASSWORD, target="/data"), f"mount it at {VOLUME}")
+        node = self.add_node({}, target="/data", command=["--insecure", "--redis-port", "6379"])
+        self.assert_refuses(node, f"mount it at {VOLUME}")
+
+    def test_warns_of_a_password_without_a_redis_port(self):
+        node = self.add_node(PASSWORD)
+        node.await_health()
+        self.assertIn("set LAMPPOST_KV_REDIS_PORT", node.log())
 
     def test_refuses_settings_that_would_defeat_the_password(self):
         access = self.directory() / "access"
         access.write_text(f"default admin\nother admin sha256:{hashlib.sha256(b'my-password').hexdigest()}\n")
         for variables, text in [
             (PASSWORD | {"LAMPPOST_KV_PEERS": "b:8000"}, "peers need a shared secret"),
-            (PASSWORD | {"LAMPPOST_KV_ACCESS_FILE": "/missing"}, "remove the password"),
+            (PASSWORD | {"LAMPPOST_KV_ACCESS_FILE": "/missing"}, "cannot read /missing"),
             (PASSWORD | {"LAMPPOST_KV_ACCESS_FILE": "/access"}, "remove the password"),
-            (PASSWORD | INSECURE, "--insecure"),
+            (PASSWORD | INSECURE, "remove LAMPPOST_KV_INSECURE"),
             ({"LAMPPOST_REDIS_PASSWORD_FILE": "/missing"}, "mount a readable file at /missing"),
         ]:
             with self.subTest(text):
                 self.assert_refuses(self.add_node(NODE | variables, f"--volume={access}:/access:ro"), text)
+        for command, text in [
+            (["--peers", "b:8000"], "peers need a shared secret"),
+            (["lamppost-kv", "--access-file=/access"], "add its hash"),
+        ]:
+            with self.subTest(command):
+                node = self.add_node(NODE | PASSWORD, f"--volume={access}:/access:ro", command=command)
+                self.assert_refuses(node, text)
 
 
 class FilesTest(unittest.TestCase):

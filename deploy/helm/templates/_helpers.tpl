@@ -150,9 +150,9 @@ readinessProbe:
   httpGet: {path: /healthz, port: api}
   periodSeconds: 2
   timeoutSeconds: 2
-# Fails only if the server hangs. A node with a corrupt store closes its ports before it syncs again, which is not a
-# failure. The script must not start a child: after a timeout, containerd kills only the probe's first process, and
-# reports no result while another process keeps the output open.
+# Fails if the server hangs, or waits for its disk for seconds. A node with a corrupt store closes its ports before it
+# syncs again, which is not a failure. The script must not start a child: after a timeout, containerd kills only the
+# probe's first process, and reports no result while another process keeps the output open.
 livenessProbe:
   exec:
     command:
