@@ -197,8 +197,8 @@ class Membership {
   // Returns how many members have the write on stable storage. This node counts if the write will be durable
   // here by the time the current group's output is sent.
   size_t CountHolders(const Timestamp& version) const;
-  // Whether another member may have all writes up to this node's GC watermark, and so could complete an
-  // interrupted full Sync.
+  // Whether another member may have all writes up to this node's GC watermark that this node is missing, and
+  // so could complete an interrupted full Sync.
   bool OthersMayKnowMore() const;
   // Returns the *stable counter*: all writes up to it are on stable storage on every member. 0 until every
   // member has answered.
