@@ -188,4 +188,6 @@ TEST(ThreadsDeathTest, ARaceEndsTheTest) {
 
 // Copies of an absl::Status share an atomic reference count. Abseil's library is not instrumented, so the
 // sanitizer misses that synchronization, and would report a race when the last copy frees the shared state.
-extern "C" const char* __tsan_default_suppressions() { return "race:Status::UnrefNonInlined"; }
+extern "C" const char* __tsan_default_suppressions() {
+  return "race:Status::UnrefNonInlined";
+}

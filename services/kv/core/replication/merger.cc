@@ -245,7 +245,8 @@ void Merger::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& 
   if (GcWatermarkFor(key, message).IsCoveredBy(RaisedBy(**held, {}))) return;
   // The substitute takes the timestamp of the latest write that `to` covers. With this node's origin, it
   // could have the same timestamp as a local write that the sender has not seen, and would delete that write.
-  const auto latest = std::ranges::max_element(message.to, {}, &VersionVector::Entry::second);
+  const auto latest = std::max_element(message.to.begin(), message.to.end(),
+                                       [](const auto& a, const auto& b) { return a.second < b.second; });
   if (latest == message.to.end()) return;
   siblings_.emplace(key, Siblings{**held, CollectedTombstone(latest->first, message.to)});
 }
