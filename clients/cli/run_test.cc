@@ -159,6 +159,14 @@ TEST_F(RunTest, FailsFastWithAdviceIfTheConnectionIsRefused) {
   EXPECT_THAT(err_, HasSubstr("; check --node\n")) << "the command has already retried until the timeout";
 }
 
+TEST_F(RunTest, DoesNotSuggestATimeoutToACommandThatWouldNotWait) {
+  const std::string dead = DeadNode();
+  EXPECT_EQ(Run({"--node", dead, "fault", "list"}), 3);
+  EXPECT_THAT(err_, HasSubstr("; check --node\n"));
+  EXPECT_EQ(Run({"--node", dead, "hand-over", "B"}), 3);
+  EXPECT_THAT(err_, HasSubstr("; check --node\n"));
+}
+
 TEST_F(RunTest, ReportsAServerThatIsNotAKvNode) {
   client::FakeFunctionServer server("A");
   EXPECT_EQ(Run({"--node", server.address(), "get", "x"}), 3);

@@ -104,6 +104,21 @@ std::string DescribeCommand(const CLI::App& parent, const std::string& word,
   return absl::StrCat("unknown command ", word, DidYouMean(NearestName(word, names)));
 }
 
+// The word may have been meant as the value of a flag, and a related option may take that value.
+std::string DescribeArgument(const CLI::App& command, const std::string& word) {
+  const std::string text = absl::StrCat("unexpected argument ", word);
+  for (const CLI::Option* option : command.get_options()) {
+    for (const CLI::Option* flag : option->get_needs()) {
+      if (flag->count() == 0 || flag->get_items_expected_max() != 0) continue;
+      if (!absl::StartsWith(option->get_name(), flag->get_name())) continue;
+      return absl::StrCat(text, "; ", flag->get_name(), " takes no value",
+                          DidYouMean(absl::StrCat(flag->get_name(), " ", option->get_name(), " ",
+                                                  option->get_type_name())));
+    }
+  }
+  return text;
+}
+
 }  // namespace
 
 std::string DescribeUsageError(const CLI::App& app, const CLI::ParseError& error,
@@ -117,6 +132,7 @@ std::string DescribeUsageError(const CLI::App& app, const CLI::ParseError& error
       return absl::StrCat("unknown option ", word, "; write arguments that begin with - after --");
     }
     if (!CommandsOf(*parsed.back()).empty()) return DescribeCommand(*parsed.back(), word, synonyms);
+    if (word != "--") return DescribeArgument(*parsed.back(), word);
   }
   return error.what();
 }

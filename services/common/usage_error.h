@@ -19,8 +19,8 @@ struct CommandSynonyms {
   std::vector<std::string> names;
 };
 
-// Explains why `app` failed to parse: names the first option or command that is unknown or misplaced, and
-// what to write instead. If there is no such word, returns the text of `error`.
+// Explains why `app` failed to parse: names the first option, command or argument that is unknown or
+// misplaced, and what to write instead. If there is no such word, returns the text of `error`.
 std::string DescribeUsageError(const CLI::App& app, const CLI::ParseError& error,
                                const std::vector<CommandSynonyms>& synonyms = {});
 

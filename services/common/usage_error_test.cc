@@ -21,7 +21,8 @@ std::string ErrorOf(std::vector<std::string> words) {
   put->add_option("KEY", key)->required();
   put->add_option("VALUE", value)->required();
   put->add_option("--replicas", value)->check(CLI::PositiveNumber)->type_name("N");
-  put->add_flag("--bytes");
+  CLI::Option* bytes = put->add_flag("--bytes");
+  put->add_option("--bytes-max", value)->type_name("N")->needs(bytes);
   CLI::App* member = app.add_subcommand("member");
   member->require_subcommand(1);
   member->add_subcommand("remove")->add_option("--id", value)->type_name("ID");
@@ -68,6 +69,12 @@ TEST(UsageErrorTest, SuggestsTheCommandForASynonym) {
 TEST(UsageErrorTest, ExplainsAValueThatLooksLikeAnOption) {
   EXPECT_EQ(ErrorOf({"put", "x", "-abc"}), "unknown option -abc; write arguments that begin with - after --");
   EXPECT_EQ(ErrorOf({"put", "x", "--", "-abc"}), "");
+}
+
+TEST(UsageErrorTest, NamesASurplusArgument) {
+  EXPECT_EQ(ErrorOf({"put", "x", "1", "2"}), "unexpected argument 2");
+  EXPECT_EQ(ErrorOf({"put", "x", "1", "--bytes", "2"}),
+            "unexpected argument 2; --bytes takes no value (did you mean --bytes --bytes-max N?)");
 }
 
 TEST(UsageErrorTest, KeepsTheParsersMessageForMissingArguments) {

@@ -375,8 +375,11 @@ absl::StatusOr<Directory> Directory::Fetch(Context* context) {
   for (const List& list : lists) {
     if (list.ok()) directory.AddOthers(list.response);
   }
-  if (directory.entries_.empty()) return status;
-  return directory;
+  if (!directory.entries_.empty()) return directory;
+  // These calls do not wait for a node to start. Without the mark of a refusal, the report of the error does
+  // not suggest --timeout.
+  if (client::IsRefusal(status)) return MakeError(status.code(), ErrorReason(status), status.message());
+  return status;
 }
 
 void Directory::AddOthers(const kv::v1::ListMembersResponse& list) {

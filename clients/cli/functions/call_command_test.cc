@@ -396,7 +396,7 @@ TEST_F(FunctionCommandsTest, ExitsWithCodeThreeAfterADefiniteFailure) {
   EXPECT_THAT(err_, StartsWith("lamppost: failed: UNAVAILABLE/NOT_CONNECTED: "));
   EXPECT_EQ(Run({"call", "ecko"}), 3);
   EXPECT_THAT(err_, HasSubstr("near: echo"));
-  EXPECT_THAT(err_, HasSubstr(" (run 'lamppost functions' to list the available functions)\n"));
+  EXPECT_THAT(err_, HasSubstr(" (see 'lamppost functions')\n"));
   EXPECT_EQ(Run({"call", "ecko", "-o", "json"}), 3);
   const json error = json::parse(err_)["error"];
   EXPECT_EQ(error["reason"], "FUNCTION_UNKNOWN");

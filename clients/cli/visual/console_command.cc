@@ -314,6 +314,7 @@ class Console {
   }
 
   HttpAnswer Cluster() {
+    context_->RestartDeadline();  // The console runs for longer than --timeout.
     if (const absl::StatusOr<Directory> directory = Directory::Fetch(context_); directory.ok())
       Follow(*directory);
     Json json;
