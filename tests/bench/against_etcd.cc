@@ -1,5 +1,6 @@
 #include "tests/bench/against_etcd.h"
 
+#include <csignal>
 #include <functional>
 #include <memory>
 #include <set>
@@ -17,14 +18,14 @@ namespace lamppost::bench {
 namespace {
 
 constexpr int64_t kPairReadyMs = 60'000;
-constexpr int kKills = 5;  // etcd's election timeout is random, so one kill says little.
+constexpr int kFaults = 9;  // etcd's election timeout is random, so one fault says little.
 
-// Calls `kill` after a successful write, and adds the time until the next one to `pause_seconds`.
-absl::Status MeasurePause(const Attempt& write, const std::function<void()>& kill,
+// Calls `fail` after a successful write, and adds the time until the next one to `pause_seconds`.
+absl::Status MeasurePause(const Attempt& write, const std::function<void()>& fail,
                           std::vector<double>* pause_seconds) {
   if (absl::Status status = RepeatUntilSuccess(write); !status.ok()) return status;
   const absl::Time start = absl::Now();
-  kill();
+  fail();
   if (absl::Status status = RepeatUntilSuccess(write); !status.ok()) return status;
   pause_seconds->push_back(absl::ToDoubleSeconds(absl::Now() - start));
   return absl::OkStatus();
@@ -39,14 +40,16 @@ class EtcdComparison {
     absl::Status status = StartEtcd(directory + "/etcd");
     if (status.ok()) status = StartPair(directory);
     if (!status.ok()) return status;
-    GroupCosts theirs = {"etcd " + etcd_->version(), etcd_->MemoryBytes(), 0, {}};
-    GroupCosts ours = {"pair and witness", PairMemoryBytes(), 0, {}};
+    GroupCosts theirs = {"etcd " + etcd_->version(), etcd_->MemoryBytes(), 0, {}, {}};
+    GroupCosts ours = {"pair and witness", PairMemoryBytes(), 0, {}, {}};
     status = CompareRates();
     theirs.after_load_bytes = etcd_->MemoryBytes();
     ours.after_load_bytes = PairMemoryBytes();
-    for (int kill = 0; status.ok() && kill < kKills; ++kill) {
-      status = KillLeader(&theirs.pause_seconds);
-      if (status.ok()) status = KillPrimary(&ours.pause_seconds);
+    for (int fault = 0; status.ok() && fault < kFaults; ++fault) {
+      status = FailLeader(SIGKILL, &theirs.kill_pause_seconds);
+      if (status.ok()) status = FailPrimary(SIGKILL, &ours.kill_pause_seconds);
+      if (status.ok()) status = FailLeader(SIGSTOP, &theirs.hang_pause_seconds);
+      if (status.ok()) status = FailPrimary(SIGSTOP, &ours.hang_pause_seconds);
     }
     if (!status.ok()) return status;
     report_->group_costs = {theirs, ours};
@@ -125,22 +128,24 @@ class EtcdComparison {
     return absl::OkStatus();
   }
 
-  // Both kills return when the killed server takes part again.
-  absl::Status KillLeader(std::vector<double>* pause_seconds) {
+  // These two send the signal, measure the pause, restart the server, and wait until it takes part again.
+  absl::Status FailLeader(int signal, std::vector<double>* pause_seconds) {
     const absl::StatusOr<int> leader = etcd_->WaitForLeader();
     if (!leader.ok()) return leader.status();
     absl::Status status = MeasurePause(
-        EtcdPutAttempt(etcd_->Target(FollowerOf(*leader))), [&] { etcd_->KillMember(*leader); },
+        EtcdPutAttempt(etcd_->Target(FollowerOf(*leader))), [&] { etcd_->SignalMember(*leader, signal); },
         pause_seconds);
+    etcd_->KillMember(*leader);
     if (status.ok()) status = etcd_->StartMember(*leader);
     return status.ok() ? RepeatUntilSuccess(EtcdPutAttempt(etcd_->Target(*leader))) : status;
   }
 
-  absl::Status KillPrimary(std::vector<double>* pause_seconds) {
+  absl::Status FailPrimary(int signal, std::vector<double>* pause_seconds) {
     const absl::StatusOr<int> primary = WaitForProtectedPrimary();
     if (!primary.ok()) return primary.status();
     absl::Status status = MeasurePause(
-        PutAttempt(pair_->Target(1 - *primary)), [&] { pair_->KillNode(*primary); }, pause_seconds);
+        PutAttempt(pair_->Target(1 - *primary)), [&] { pair_->SignalNode(*primary, signal); }, pause_seconds);
+    pair_->KillNode(*primary);
     if (status.ok()) status = pair_->StartNode(*primary);
     return status.ok() ? WaitForProtectedPrimary().status() : status;
   }

@@ -11,8 +11,8 @@
 namespace lamppost::bench {
 
 // Measures Put, Get and a conditional Put: at the primary against etcd's leader, and at the replica against a
-// follower, each with many calls in flight and with one. Then kills both leaders several times. Starts all
-// servers below `directory`, and adds the ratios and the costs to the report.
+// follower, each with many calls in flight and with one. Then kills and stops both leaders several times.
+// Starts all servers below `directory`, and adds the ratios and the costs to the report.
 absl::Status MeasureAgainstEtcd(const std::string& directory, Report* report);
 
 }  // namespace lamppost::bench

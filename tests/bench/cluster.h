@@ -40,6 +40,7 @@ class Cluster {
   absl::Status StartNode(int node);
   // Sends SIGTERM, so that the node shuts down in order.
   absl::Status StopNode(int node);
+  void SignalNode(int node, int signal) { processes_[node]->Signal(signal); }
   void KillNode(int node) { processes_[node].reset(); }
   absl::Status Stop();
 

@@ -25,6 +25,7 @@ class EtcdCluster {
   // Writes all keys of the space. Fails unless a Get then finds a key, and a conditional Put succeeds.
   absl::Status Fill(const KeySpace& space);
   absl::Status StartMember(int member);
+  void SignalMember(int member, int signal) { processes_[member]->Signal(signal); }
   void KillMember(int member) { processes_[member].reset(); }
   absl::Status Stop();
   // Waits until a member reports that it leads, and returns it. REQUIRES: all members run.

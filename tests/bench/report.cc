@@ -1,11 +1,11 @@
 #include "tests/bench/report.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <set>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "absl/strings/str_join.h"
 
 namespace lamppost::bench {
 namespace {
@@ -115,19 +115,20 @@ std::string ThroughputLines(const Report& report) {
          "level ms: the longest time until the replicas had converged after a round\n";
 }
 
+std::string MedianAndRange(const std::vector<double>& values) {
+  const auto [least, most] = std::minmax_element(values.begin(), values.end());
+  return absl::StrFormat("%.2f (%.2f to %.2f)", Median(values), *least, *most);
+}
+
 std::string GroupCostLines(const Report& report) {
   if (report.group_costs.empty()) return "";
-  std::string text = absl::StrFormat("\n%-24s %10s %15s   %s\n", "THREE PROCESSES", "MiB filled",
-                                     "MiB after load", "median pause after a kill in s (each one)");
-  const auto append_seconds = [](std::string* out, double seconds) {
-    absl::StrAppendFormat(out, "%.2f", seconds);
-  };
+  std::string text = absl::StrFormat("\n%-24s %10s %15s   %-26s %s\n", "THREE PROCESSES", "MiB filled",
+                                     "MiB after load", "pause after a kill in s", "after a hang");
   for (const GroupCosts& costs : report.group_costs) {
-    absl::StrAppendFormat(&text, "%-24s %10.0f %15.0f   %.2f (%s)\n", costs.servers,
+    absl::StrAppendFormat(&text, "%-24s %10.0f %15.0f   %-26s %s\n", costs.servers,
                           static_cast<double>(costs.filled_bytes) / kMebibyte,
                           static_cast<double>(costs.after_load_bytes) / kMebibyte,
-                          Median(costs.pause_seconds),
-                          absl::StrJoin(costs.pause_seconds, " ", append_seconds));
+                          MedianAndRange(costs.kill_pause_seconds), MedianAndRange(costs.hang_pause_seconds));
   }
   return text;
 }
@@ -209,7 +210,8 @@ ordered_json Json(const GroupCosts& costs) {
   return {{"servers", costs.servers},
           {"resident_bytes_filled", costs.filled_bytes},
           {"resident_bytes_after_load", costs.after_load_bytes},
-          {"pause_seconds", costs.pause_seconds}};
+          {"kill_pause_seconds", costs.kill_pause_seconds},
+          {"hang_pause_seconds", costs.hang_pause_seconds}};
 }
 
 ordered_json Json(const ChurnCost& cost) {

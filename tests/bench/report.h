@@ -22,8 +22,9 @@ struct GroupCosts {
   // The resident memory of all three processes.
   uint64_t filled_bytes = 0;      // After each key has been written once.
   uint64_t after_load_bytes = 0;  // After all rounds.
-  // For each kill of the leader or the primary, the time until a write succeeds.
-  std::vector<double> pause_seconds;
+  // For each failure of the leader or the primary, the time until a write succeeds.
+  std::vector<double> kill_pause_seconds;  // After SIGKILL.
+  std::vector<double> hang_pause_seconds;  // After SIGSTOP.
 };
 
 struct Report {
