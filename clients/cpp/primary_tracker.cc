@@ -136,8 +136,8 @@ void PrimaryTracker::Check(size_t node, int64_t asked_at_ms) {
   const absl::StatusOr<kv::v1::StatusResponse> status =
       get_status_(node, kRoleCheckTimeoutMs, [this] { return is_off_.load(); });
   const kv::v1::Shape shape = status.ok() ? status->shape() : kv::v1::SHAPE_UNSPECIFIED;
-  if (shape == kv::v1::SHAPE_PAIR) is_pair_ = true;
-  if (shape == kv::v1::SHAPE_CLUSTER && !is_pair_) is_off_ = true;
+  if (shape == kv::v1::SHAPE_PAIR) has_pair_node_ = true;
+  if (shape == kv::v1::SHAPE_CLUSTER) is_off_ = has_cluster_node_ = true;
 
   std::lock_guard<std::mutex> lock(mutex_);
   Node& checked = nodes_[node];

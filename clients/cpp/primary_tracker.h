@@ -66,8 +66,9 @@ class PrimaryTracker {
   PrimaryTracker(const PrimaryTracker&) = delete;
   PrimaryTracker& operator=(const PrimaryTracker&) = delete;
 
-  // Whether a role check has shown that the nodes are a pair.
-  bool is_pair() const { return is_pair_; }
+  // Whether role checks have found a node of a pair, and no node of a cluster. If a stale name mixes the two,
+  // the rules of a cluster apply, because a retry on another node of a cluster could take effect twice.
+  bool is_pair() const { return has_pair_node_ && !has_cluster_node_; }
 
   // Returns the node for an attempt that would otherwise go to `node`. Starts routine checks if they are due.
   size_t Choose(size_t node);
@@ -114,7 +115,8 @@ class PrimaryTracker {
   const std::shared_ptr<TimeSource> time_;
   const ThreadStarter start_thread_;
   std::atomic<bool> is_off_;  // A single address, a cluster, or the destructor.
-  std::atomic<bool> is_pair_{false};
+  std::atomic<bool> has_pair_node_{false};
+  std::atomic<bool> has_cluster_node_{false};
 
   std::mutex mutex_;
   std::vector<Node> nodes_;  // Guarded by mutex_.

@@ -154,6 +154,22 @@ TEST(PrimaryTrackerTest, FollowsOnlyThePrimaryOfItsOwnPairUnlessItsNodeHasNeverR
   }
 }
 
+TEST(PrimaryTrackerTest, AStaleAddressOfAPairDoesNotTurnAClusterIntoAPair) {
+  for (const size_t pair_node : {1, 2}) {
+    FakeNetwork network;
+    const auto get_status = [&](size_t node, int64_t, const CancelCheck&) {
+      kv::v1::StatusResponse status;
+      status.set_shape(node == pair_node ? kv::v1::SHAPE_PAIR : kv::v1::SHAPE_CLUSTER);
+      return status;
+    };
+    PrimaryTracker tracker(3, get_status, network.time, network.Environment().start_thread);
+    tracker.Choose(0);
+    network.time->SleepMs(PrimaryTracker::kUrgentIntervalMs);
+    tracker.Choose(0);
+    EXPECT_FALSE(tracker.is_pair()) << pair_node;
+  }
+}
+
 TEST(PrimaryTrackerTest, DoesNotAlternateBetweenTwoAddressesOfThePrimary) {
   FakeNetwork network;
   kv::v1::StatusResponse status;

@@ -82,14 +82,20 @@ class PrimaryTracker:
     processes after a fork."""
 
     def __init__(self, servers: List[Server]) -> None:
-        self.is_pair = False  # Whether a role check has shown that the servers are a pair.
         self.serving: Optional[Server] = None  # The server of the latest successful attempt.
         self._servers = servers
         self._is_off = len(servers) < 2  # Also in a cluster, and after close.
+        self._shapes: Set[int] = set()  # The shapes that role checks have reported.
         self._nodes: Dict[Server, _Node] = {}  # Empty until the first use.
         self._waits: Dict[object, Tuple[Server, float]] = {}  # With the time at which each wait is urgent.
         self._monitor: Optional[threading.Thread] = None
         self._waited_at = -math.inf
+
+    @property
+    def is_pair(self) -> bool:
+        """Whether role checks have found a node of a pair, and no node of a cluster. If a stale name mixes the two, the
+        rules of a cluster apply, because a retry on another node of a cluster could take effect twice."""
+        return status_pb2.SHAPE_PAIR in self._shapes and status_pb2.SHAPE_CLUSTER not in self._shapes
 
     def choose(self, server: Server) -> Server:
         """Returns the server for an attempt that would otherwise go to `server`. Starts routine checks if they are due."""
@@ -183,7 +189,7 @@ class PrimaryTracker:
                     node.check_from = asked_at + _REST_S
             return
         with GUARD.lock:
-            self.is_pair |= status.shape == status_pb2.SHAPE_PAIR
+            self._shapes.add(status.shape)
             self._is_off |= not self.is_pair
             node.cluster_id = status.cluster_id
             was_primary = node.report.is_primary

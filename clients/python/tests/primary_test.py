@@ -108,6 +108,14 @@ class FailoverTest(ServerTest):
         wait_for("three checks", lambda: client.put("x", "own") and calls_at(foreign, "Status") >= checks + 3)
         self.assertEqual(self.connect(foreign).get("x"), "foreign")
 
+    def test_a_stale_address_of_a_pair_does_not_turn_a_cluster_into_a_pair(self):
+        stale, _ = self.enterContext(pair())
+        first, second = self.start_cluster("CD")
+        client = self.connect(first, second, stale)
+        tracker = client._store.tracker
+        wait_for("both role checks", lambda: client.get("ready") is not None and len(tracker._shapes) == 2)
+        self.assertFalse(tracker.is_pair, "the client would retry an increment on the other node of the cluster")
+
     def test_stays_with_its_primary_during_a_split_brain(self):
         primary, replica = self.enterContext(pair())
         client = self.connect(primary, replica)
