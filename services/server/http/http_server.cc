@@ -160,6 +160,10 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     HttpHooks hooks;
     std::shared_ptr<std::atomic<size_t>> body_bytes;  // Of all large bodies.
     std::function<void()> close_largest;              // Closes the connection that has sent the largest body.
+    // A posted action can end the last exchange, and so let the server be destroyed, while its thread is
+    // still inside asio::post. Each such thread therefore holds a reader lock, for which the destructor
+    // waits.
+    mutable absl::Mutex posting = absl::Mutex();
   };
 
   // tls: null for plain text.
@@ -289,6 +293,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   }
 
   void Post(uint64_t exchange, Next next, std::function<void(Next)> action) {
+    absl::ReaderMutexLock lock(&common_->posting);
     asio::post(posts_, [self = shared_from_this(), exchange, next = std::move(next),
                         action = std::move(action)]() mutable {
       if (exchange != self->exchange_) return next();
@@ -617,8 +622,8 @@ void HttpExchange::End(std::string last_part, Next next) const {
 
 struct HttpServer::State {
   State(HttpHandler handler, const HttpLimits& limits, HttpHooks hooks)
-      : common({std::move(handler), limits, std::move(hooks), std::make_shared<std::atomic<size_t>>(0),
-                [this] { CloseLargest(); }}) {}
+      : common{std::move(handler), limits, std::move(hooks), std::make_shared<std::atomic<size_t>>(0),
+               [this] { CloseLargest(); }} {}
 
   struct Port {
     asio::ip::tcp::acceptor acceptor;
@@ -709,6 +714,7 @@ HttpServer::~HttpServer() {
   Close();
   state_->work.reset();
   state_->thread.join();
+  absl::MutexLock lock(&state_->common.posting);
 }
 
 bool HttpServer::Listen(const std::vector<int>& fds) {
