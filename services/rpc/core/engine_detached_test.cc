@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "services/common/error.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/record_table.h"
@@ -212,6 +213,28 @@ TEST_F(DetachedTest, DeniedCancellationChangesNothing) {
   const CallerId caller = server_->Look({Nth(1), LookInput::Action::kCancel, 0, deny});
   EXPECT_EQ(server_->LookReplyOf(caller).status(), absl::PermissionDeniedError("serial"));
   EXPECT_EQ(Stored(1), before);
+  EXPECT_TRUE(server_->kills().empty());
+}
+
+TEST_F(DetachedTest, KillsARunEvenIfItsCancellationCannotBeStored) {
+  server_->Start(Nth(1), "serial");
+  server_->FailWrites(absl::ResourceExhaustedError("the disk is full"));
+  const absl::Status status = server_->LookReplyOf(server_->Cancel(Nth(1))).status();
+  EXPECT_TRUE(absl::StrContains(status.message(), "may or may not be cancelled")) << status;
+  EXPECT_EQ(server_->kills(), std::vector{server_->last_run()});
+}
+
+TEST_F(DetachedTest, KillsARunThatAnotherServerHasReportedAsCrashed) {
+  Server owner(&table_, "A", With(StoreKind::kShared));
+  Server other(&table_, "B", With(StoreKind::kShared));
+  owner.Start(Nth(1), "killable");
+  table_.RemoveOwner("A");
+  other.Look(Nth(1));
+  ASSERT_EQ(StoredReason(1), "SERVER_CRASHED");
+  table_.AddOwner("A");
+  owner.Cancel(Nth(1));
+  EXPECT_EQ(owner.kills(), std::vector{owner.last_run()});
+  EXPECT_EQ(StoredReason(1), "SERVER_CRASHED");
 }
 
 TEST_F(DetachedTest, RunThatAnotherServerHasDetachedIsNotAbandoned) {

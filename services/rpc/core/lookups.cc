@@ -73,7 +73,17 @@ void Lookups::Begin(CallerId caller, const Times& now) {
     info.output_so_far = parts_.runs->OutputOf(input.id);
     return ReplyOrWait(caller, std::move(info), now);
   }
-  parts_.store->fails() ? Reply(caller, StoreUnavailable()) : Read(caller);
+  if (input.action == LookInput::Action::kCancel && request != nullptr &&
+      request->phase == Request::Phase::kRunning) {
+    if (!Authorize(caller, request->input.method)) return;
+    parts_.runs->Kill(input.id, Runs::KillCause::kCancelled);
+    lookups_.at(caller).may_have_cancelled = true;
+  }
+  parts_.store->fails() ? Refuse(caller, StoreUnavailable()) : Read(caller);
+}
+
+void Lookups::Refuse(CallerId caller, const absl::Status& refusal) {
+  Reply(caller, lookups_.at(caller).may_have_cancelled ? CancellationNotConfirmed(refusal) : refusal);
 }
 
 void Lookups::Read(CallerId caller) {
@@ -93,7 +103,7 @@ bool Lookups::Accept(CallerId caller, const StoreAnswer& answer) {
   } else if (refusal.ok()) {
     Read(caller);  // The clock has needed more counters.
   } else {
-    Reply(caller, lookups_.at(caller).may_have_cancelled ? CancellationNotConfirmed(refusal) : refusal);
+    Refuse(caller, refusal);
   }
   return false;
 }

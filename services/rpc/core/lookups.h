@@ -3,13 +3,16 @@
 // A lookup reads the record. If the record has no outcome, the lookup checks its owner. If the owner is dead
 // and the run may not be repeated, it stores the outcome. A lookup that waits repeats these steps.
 //
-// A cancellation changes only the record, by compare-and-swap, so it works in the same way on every server:
+// A cancellation changes the record by compare-and-swap, so it works in the same way on every server:
 //
 // | the record                       | becomes                                                      |
 // | is missing, but the call is here | the outcome CANCELLED_BEFORE_START                           |
 // | is queued                        | that outcome, or CANCELLED if an earlier run was interrupted |
 // | is running                       | marked as cancelled; its owner kills the run                 |
 // | has an outcome                   | nothing else                                                 |
+//
+// If the run is on this server, the lookup kills it first. The run may have filled the disk of the store, and
+// another server may have stored an outcome for it, so the kill cannot depend on the record.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_LOOKUPS_H_
@@ -44,7 +47,7 @@ class Lookups {
     const EngineOptions* options;
     StoreLink* store;
     const Requests* requests;
-    const Runs* runs;
+    Runs* runs;
     Expirer* expirer;
     EngineCounts* counts;
     EngineOutput* output;
@@ -72,11 +75,12 @@ class Lookups {
     LookInput input;
     uint64_t until_ms = 0;  // When the wait ends.
     uint64_t poll_ms = 0;
-    bool may_have_cancelled = false;  // It has submitted the write of a cancellation.
+    bool may_have_cancelled = false;  // It has killed the run, or submitted the write of a cancellation.
   };
 
   void Begin(CallerId caller, const Times& now);
   void Read(CallerId caller);
+  void Refuse(CallerId caller, const absl::Status& refusal);
   bool Accept(CallerId caller, const StoreAnswer& answer);
   bool Authorize(CallerId caller, absl::string_view method);
   void Examine(CallerId caller, const StoreAnswer& answer, const Times& now);
