@@ -111,9 +111,9 @@ std::string DescribeArgument(const CLI::App& command, const std::string& word) {
     for (const CLI::Option* flag : option->get_needs()) {
       if (flag->count() == 0 || flag->get_items_expected_max() != 0) continue;
       if (!absl::StartsWith(option->get_name(), flag->get_name())) continue;
-      return absl::StrCat(text, "; ", flag->get_name(), " takes no value",
-                          DidYouMean(absl::StrCat(flag->get_name(), " ", option->get_name(), " ",
-                                                  option->get_type_name())));
+      return absl::StrCat(
+          text, "; ", flag->get_name(), " takes no value",
+          DidYouMean(absl::StrCat(flag->get_name(), " ", option->get_name(), " ", option->get_type_name())));
     }
   }
   return text;

@@ -165,8 +165,7 @@ Failure CallFailure(const Context& context, const client::FunctionCallResult& re
                     const rpc::Json& params) {
   Failure failure{result.status, client::Outcome::kFailed, result.request_id};
   failure.server = result.server;
-  if (ErrorReason(result.status) == reasons::kFunctionUnknown)
-    failure.hint = "see 'lamppost functions'";
+  if (ErrorReason(result.status) == reasons::kFunctionUnknown) failure.hint = "see 'lamppost functions'";
   if (result.outcome != client::CallOutcome::kUnknown) return failure;
   failure.outcome = client::Outcome::kUnknown;
   if (result.retry_servers.empty()) {

@@ -219,7 +219,8 @@ class RealSetupHost : public SetupHost {
                        header.state.shape == kv::Shape::kPair,
                        header.users,
                        header.state.cluster_id.ToHex(),
-                       kv::EstimateRestoredBytes(path, *facts)};
+                       kv::EstimateRestoredBytes(path, *facts),
+                       kv::EstimateRestoredLogBytes(*facts)};
   }
 
   std::string NewestBackup() override {

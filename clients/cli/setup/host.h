@@ -62,6 +62,7 @@ struct BackupFacts {
   std::string users;  // An access file.
   std::string cluster_id = {};
   uint64_t store_bytes = 0;  // An estimate for the restored store.
+  uint64_t log_bytes = 0;    // An estimate for its write-ahead log, in addition.
 };
 
 // The questions to this host, its network and its user.

@@ -496,7 +496,7 @@ class Planner {
     if (!backup_) return absl::OkStatus();
     const Settings settings = ParseSettings(settings_);
     exchange_ = ExchangeFor(self_.id, settings, request_.backup);
-    SpaceCheck space(backup_->store_bytes);
+    SpaceCheck space(backup_->store_bytes, backup_->log_bytes);
     exchange_->free_bytes_min = space.AddOwn(self_.id, settings, /*running_needed_bytes=*/0, host_);
     if (absl::Status status = space.Result(); !status.ok()) return status;
     absl::StatusOr<std::string> about_witness = "";

@@ -752,6 +752,14 @@ TEST_F(RestorePlanTest, UndoEndsTheRestoredPairAndSaysWhatThePeerNeeds) {
   EXPECT_THAT(hosts_["a"].shown, AllOf(HasSubstr("B does not respond"), HasSubstr("force a failover to A")));
 }
 
+TEST_F(RestorePlanTest, UndoDoesNotStopANodeThatCouldNotStartAgain) {
+  const RestoreRequest undo = {.backup = "", .former_store = "/var/lib/lamppost/kv-A.before-1"};
+  hosts_["a"].former_stores = {undo.former_store};
+  hosts_["a"].free_bytes = 0;
+  EXPECT_THAT(Outcome("a", undo), AllOf(HasSubstr("might not start"), HasSubstr("more free space")));
+  EXPECT_EQ(hosts_["a"].shown, "");
+}
+
 TEST_F(RestorePlanTest, UndoTakesOnlyAFormerStore) {
   const std::string store = "/var/lib/lamppost/kv-A.before-1";
   hosts_["a"].former_stores = {store};

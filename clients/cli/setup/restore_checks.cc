@@ -41,7 +41,7 @@ void SpaceCheck::Add(const std::string& volume, const DiskFacts& disk, uint64_t 
   // Both err on the high side: the files that every store has, and the size of each further file.
   constexpr uint64_t kInodesOfEmptyStore = 32;
   constexpr uint64_t kBytesPerInode = uint64_t{8} << 20;
-  const uint64_t needed_bytes = store_bytes_ + room_bytes;
+  const uint64_t needed_bytes = store_bytes_ + log_bytes_ + room_bytes;
   if (disk.free_bytes < needed_bytes) {
     problems_.push_back(absl::StrCat("the volume of ", volume, " needs ",
                                      RoundedByteSize(needed_bytes - disk.free_bytes), " more free space (",
@@ -57,7 +57,7 @@ void SpaceCheck::Add(const std::string& volume, const DiskFacts& disk, uint64_t 
 
 absl::Status SpaceCheck::Result() const {
   if (problems_.empty()) return absl::OkStatus();
-  return Refusal("the restored store of about ", RoundedByteSize(store_bytes_),
+  return Refusal("the restored store of about ", RoundedByteSize(store_bytes_ + log_bytes_),
                  " does not fit beside the space that a node needs: ", absl::StrJoin(problems_, ", and "),
                  "; enlarge the volume, or see docs/pair/troubleshooting.md#restore-on-a-full-disk");
 }

@@ -21,8 +21,9 @@ absl::StatusOr<BackupFacts> ReadBackupFor(const Layout& layout, const std::strin
 // its node needs: for the old store while that node is still running, and for the new store afterwards.
 class SpaceCheck {
  public:
-  // store_bytes: the size of the new store.
-  explicit SpaceCheck(uint64_t store_bytes) : store_bytes_(store_bytes) {}
+  // store_bytes: the size of the new store. log_bytes: what its write-ahead log takes in addition.
+  explicit SpaceCheck(uint64_t store_bytes, uint64_t log_bytes = 0)
+      : store_bytes_(store_bytes), log_bytes_(log_bytes) {}
 
   // Checks the volume of this host's node, which has these settings. running_needed_bytes: the DiskFacts of a
   // node that keeps running while its new store is written, or 0. Returns the space that must stay free.
@@ -33,11 +34,14 @@ class SpaceCheck {
 
   // Returns a Refusal that says what is missing where.
   absl::Status Result() const;
+  // What is missing where, as the clauses of a sentence.
+  const std::vector<std::string>& problems() const { return problems_; }
 
  private:
   void Add(const std::string& volume, const DiskFacts& disk, uint64_t room_bytes);
 
   const uint64_t store_bytes_;
+  const uint64_t log_bytes_;
   std::vector<std::string> problems_;
 };
 

@@ -105,7 +105,7 @@ class RestorePlanner {
     if (!backup.ok()) return backup.status();
     DataExchange& data = plan_.changes.data.emplace(ExchangeFor(node_.id, node_.settings, path));
 
-    SpaceCheck space(backup->store_bytes);
+    SpaceCheck space(backup->store_bytes, backup->log_bytes);
     const uint64_t running_needed_bytes = own_.ok() && own_->disk ? own_->disk->needed_bytes : 0;
     data.free_bytes_min = space.AddOwn(node_.id, node_.settings, running_needed_bytes, host_);
     if (peer_.ok() && peer_->disk) space.AddPeer(plan_.peer->id, *peer_->disk);
@@ -157,6 +157,12 @@ class RestorePlanner {
           request_.former_store, " is not a former store of ", node_.id, ", which has ",
           stores.empty() ? "none" : absl::StrJoin(stores, " and "),
           ". If an interrupted command has already put it back, start the node with 'lamppost setup'");
+    }
+    SpaceCheck space(/*store_bytes=*/0);  // The former store is already on the volume.
+    space.AddOwn(node_.id, node_.settings, /*running_needed_bytes=*/0, host_);
+    if (!space.problems().empty()) {
+      return Refusal(node_.id, " might not start with its former store, because ",
+                     absl::StrJoin(space.problems(), ", and "), "; free some space, or enlarge the volume");
     }
     if (layout_.witness) data.predecessors = KnownPredecessors();
     return Confirm(

@@ -34,6 +34,7 @@ using ProgressFn = std::function<void(uint64_t, uint64_t)>;
 
 constexpr size_t kReadBytes = size_t{256} << 10;
 constexpr size_t kBatchBytes = size_t{1} << 20;
+constexpr uint64_t kIndexBytesPerRecord = 128;
 
 absl::Status Unreadable(absl::StatusCode code, const std::string& file, absl::string_view why) {
   return MakeError(code, reasons::kFileUnreadable, absl::StrCat("cannot read ", file, ": ", why));
@@ -257,9 +258,12 @@ double SampleCompression(const std::string& path, uint64_t file_bytes) {
 
 uint64_t EstimateRestoredBytes(const std::string& file, const SnapshotFacts& facts) {
   constexpr double kMargin = 1.125;  // RocksDB leaves a block uncompressed unless that saves an eighth.
-  constexpr uint64_t kIndexBytesPerRecord = 128;
   const double data_bytes = static_cast<double>(facts.bytes) * SampleCompression(file, facts.bytes);
   return static_cast<uint64_t>(data_bytes * kMargin) + facts.records * kIndexBytesPerRecord;
+}
+
+uint64_t EstimateRestoredLogBytes(const SnapshotFacts& facts) {
+  return std::min(facts.bytes + facts.records * kIndexBytesPerRecord, 2 * RocksDbOptions().memtable_bytes);
 }
 
 absl::StatusOr<SnapshotFacts> VerifySnapshotFile(const std::string& file, const ProgressFn& on_progress) {

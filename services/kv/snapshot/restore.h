@@ -65,6 +65,8 @@ absl::StatusOr<SnapshotFacts> VerifySnapshotFile(
 // Returns about how much disk space the store needs that is restored from this file, erring on the high side.
 // Reads samples of the file, to find out how well the store can compress the data.
 uint64_t EstimateRestoredBytes(const std::string& file, const SnapshotFacts& facts);
+// Returns how much further space the write-ahead log of that store can take, which is not compressed.
+uint64_t EstimateRestoredLogBytes(const SnapshotFacts& facts);
 
 // Creates a node's data directory from a snapshot file. Checks the file while reading it. After an error, the
 // directory is as before. FAILED_PRECONDITION (DATA_DIR_NOT_EMPTY) unless the directory is missing or empty;

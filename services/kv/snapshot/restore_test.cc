@@ -338,6 +338,7 @@ TEST_F(RestoreDirectoryTest, StopsBeforeItTakesTheSpaceOfTheNode) {
 TEST_F(RestoreDirectoryTest, EstimateFollowsTheCompressionOfTheData) {
   const SnapshotFacts repetitive = VerifySnapshotFile(plan_.file).value();
   EXPECT_LT(EstimateRestoredBytes(plan_.file, repetitive), repetitive.bytes / 2);
+  EXPECT_GT(EstimateRestoredLogBytes(repetitive), repetitive.bytes);
   for (uint32_t i = 0; i < 100; ++i) store_.Write(absl::StrCat("random", i), RandomBytes(50'000, i));
   WriteFile(store_.File());
   EXPECT_GT(EstimateRestoredBytes(plan_.file, VerifySnapshotFile(plan_.file).value()), 100 * 50'000u);
