@@ -292,9 +292,9 @@ TEST(SlowFunctionTest, StaysAtItsServerUntilThatStopsServing) {
     if (servers.size() < 4 && (!functions->IsRunning("slow") || report.reach == Reach::kNotSent))
       return servers.clear();
     servers.emplace_back(report.node);
-    if (servers.size() != 4) return;
-    (servers[0] == a.address() ? a : b).SetHealth(ServingState::kNotServing);
-    functions->Release();
+    if (servers.size() == 4) (servers[0] == a.address() ? a : b).SetHealth(ServingState::kNotServing);
+    // The client may need more than one attempt to learn of the change.
+    if (servers.back() != servers[0]) functions->Release();
   };
   EXPECT_TRUE(FunctionClient(options).Call("wait", rpc::Json::object(), {std::nullopt, "slow"}).ok());
   ASSERT_GE(servers.size(), 5u);
