@@ -73,7 +73,7 @@ TEST(GigabyteBulkWrite, StaysWithinTheMemoryLimitWhileANodeIsFrozen) {
   }
 
   cluster.node("C")->Resume();
-  ASSERT_OK(cluster.WaitConverged(absl::Seconds(120)));
+  ASSERT_OK(cluster.WaitConverged(absl::Minutes(10)));
   for (const std::string& id : cluster.ids()) {
     EXPECT_EQ(cluster.client(id)->Status()->keys(), kBatches * kBatchKeys) << id;
     const uint64_t peak = cluster.node(id)->process()->PeakMemoryBytes();

@@ -208,6 +208,7 @@ class NamesTest(ServerTest):
             count = pool.submit(client.increment, "visits")
             wait_for("the increment", lambda: self.connect(first).get("visits"))
             old.port, other.port = other.port, old.port
+            other.cut()  # A role check may have connected to it.
             old.cut()
             old.loses_responses = False
             self.assertEqual(count.result(), 1)
