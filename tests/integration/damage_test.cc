@@ -262,7 +262,7 @@ TEST_F(StoreDamageTest, RepairRestoresAMissingVersionFromAPeer) {
   }));
   ExpectHealed();
   EXPECT_EQ(cluster_->client("C")->Text(key), ValueOf(5));
-  WaitForLog("repairs 1 key with data from");
+  WaitForLog("repaired 1 key with data from");
   // Either node of a pair may detect the difference first, and the repair may end before the other one does.
   EXPECT_THAT(absl::StrCat(cluster_->node("A")->Log(), cluster_->node("B")->Log(), c()->Log()),
               HasSubstr("different data in 1 of 64 buckets"));
