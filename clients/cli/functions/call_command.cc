@@ -249,8 +249,12 @@ int ReportCancelled(Context* context, const StoredCall& stored) {
   const std::string& reason = outcome.error().reason();
   const bool is_done = stored.response.state() == rpc::v1::CALL_STATE_DONE;
   if (is_done && reason != reasons::kCancelled && reason != reasons::kCancelledBeforeStart) {
-    Failure failure{MakeError(absl::StatusCode::kFailedPrecondition, reasons::kCallFinished,
-                              "the call was not cancelled, because it had already finished"),
+    const std::string message =
+        outcome.has_unknown()
+            ? absl::StrCat("the call keeps its unknown outcome; if its program was still running on ",
+                           stored.server, ", that server is now stopping it")
+            : "the call was not cancelled, because it had already finished";
+    Failure failure{MakeError(absl::StatusCode::kFailedPrecondition, reasons::kCallFinished, message),
                     client::Outcome::kFailed, stored.response.request_id()};
     failure.hint = "run 'lamppost outcome' with this request id to see its outcome";
     return context->Report(failure);
@@ -292,6 +296,9 @@ int RunOutcome(Context* context) {
     Failure failure{stored.status, stored.outcome, functions.request_id};
     failure.server = stored.server;
     if (ErrorReason(stored.status) == reasons::kRequestIdExpired) failure.outcome = client::Outcome::kUnknown;
+    if (functions.wait_ms > 0 &&
+        (absl::IsDeadlineExceeded(stored.status) || absl::IsUnavailable(stored.status)))
+      failure.hint = "the call may still run; to wait through a longer outage, raise --timeout";
     return context->Report(failure);
   }
   if (stored.response.state() != rpc::v1::CALL_STATE_DONE) return ReportUnfinished(context, stored);

@@ -98,6 +98,9 @@ class DetachedTest(FunctionsTest):
         self.assertEqual(self.runs(), ["v1", "v2", "v3", "v4", "v5"])
         self.assertEqual(self.outcome(server, "v1")["unknown"]["reason"], "SERVER_CRASHED")
         self.assertEqual(self.outcome(server, "v2")["unknown"]["reason"], "SHUT_DOWN")
+        late = subprocess.run([server.programs.cli, "--server", server.address, "cancel", "v1"], capture_output=True,
+                              text=True, check=False)
+        self.assertIn("CALL_FINISHED: the call keeps its unknown outcome", late.stderr)
 
     def test_interrupted_idempotent_run_is_repeated_first(self):
         server = self.serve()
