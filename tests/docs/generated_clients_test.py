@@ -23,6 +23,7 @@ import types
 import unittest
 
 from tests.support import http2
+from tests.support.network import Proxy
 from tests.support.nodes import (NEW_NETWORK, PROGRAMS, TIMEOUT_S, FunctionServer, Node, Process, start,
                                  temporary_folder, wait_for)
 from tests.support.resp import Connection
@@ -42,6 +43,12 @@ PINGS = 6  # gRPC disconnects a client at the third ping that comes too early. T
 def files_in(text):
     """Returns the contents of the code blocks that have a path after their language."""
     return dict(re.findall(r"(?ms)^```\w+ (\S+)\n(.*?)^```$", text))
+
+
+def enter_network_of(host):
+    """Moves the calling thread into the host's network namespace."""
+    with open(host.namespace, "rb") as namespace:
+        assert ctypes.CDLL(None).setns(namespace.fileno(), NEW_NETWORK) == 0
 
 
 class Example:
@@ -80,6 +87,11 @@ class Writer(contextlib.AbstractContextManager):
     def write(self):
         raise NotImplementedError
 
+    def write_and_record(self):
+        began_s = time.monotonic()
+        self.write()
+        self.writes.append((began_s, time.monotonic()))
+
     def has_written_since(self, since_s):
         """Raises the error that has ended the writes, if there is one."""
         if self._failure:
@@ -94,9 +106,7 @@ class Writer(contextlib.AbstractContextManager):
         try:
             while not self._is_closed:
                 with self.turn:
-                    began_s = time.monotonic()
-                    self.write()
-                    self.writes.append((began_s, time.monotonic()))
+                    self.write_and_record()
                 time.sleep(0.02)
         except Exception as failure:
             self._failure = failure
@@ -147,8 +157,7 @@ class RedisClient(Writer):
             self._connection.socket.close()
 
     def write(self):
-        with open(self._pair.clients.namespace, "rb") as namespace:
-            assert ctypes.CDLL(None).setns(namespace.fileno(), NEW_NETWORK) == 0
+        enter_network_of(self._pair.clients)
         wait_for("SET to succeed", self._set)
 
     def _set(self):
@@ -336,6 +345,25 @@ class GeneratedClientsTest(unittest.TestCase):
                 self.assert_writes_go_on(clients, fault.__name__)
         pair.wait_until_safe()
         self.wait_for_writes(clients, time.monotonic())
+
+    def test_clients_retry_if_their_connection_closes_at_the_start_of_a_call(self):
+        pair = self.start_pair(has_witness=False)
+        pair.wait_until_safe()
+
+        def write_through_closing_connections(example):
+            enter_network_of(pair.clients)
+            with Proxy([pair.a.port], host=pair.a.host) as proxy, \
+                    GeneratedClient(example.language, example, pair, [f"127.0.0.1:{proxy.port}"]) as client, \
+                    paused([client]):
+                for delay_us in range(0, 2000, 40):
+                    client.write_and_record()
+                    closing = threading.Timer(delay_us / 1e6, proxy.reset)
+                    closing.start()
+                    client.write_and_record()
+                    closing.join()
+
+        with concurrent.futures.ThreadPoolExecutor(len(self.examples)) as pool:
+            list(pool.map(write_through_closing_connections, self.examples))
 
     def test_clients_start_while_the_first_address_is_dead(self):
         pair = self.start_pair(has_witness=True)

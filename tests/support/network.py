@@ -34,16 +34,16 @@ class Wire:
 
 
 class Proxy(contextlib.AbstractContextManager):
-    """Passes each connection to the next of its ports that accepts it. It has no health checks.
+    """Passes each connection to the next of the ports of `host` that accepts it. It has no health checks.
 
     While `is_cut` is set, the proxy behaves like a network that drops all packets: open connections are silent, and
     deliver their bytes afterwards. New connections never arrive.
     """
 
-    def __init__(self, ports, wires=None):
+    def __init__(self, ports, wires=None, host="127.0.0.1"):
         self.port = reserve_port()
         self.is_cut = False
-        self._ports = ports
+        self._host, self._ports = host, ports
         self._wires = wires or (Wire(), Wire())
         self._turns = itertools.count()
         self._connections = set()
@@ -89,7 +89,7 @@ class Proxy(contextlib.AbstractContextManager):
         turn, ports = next(self._turns), self._ports
         for i in range(len(ports)):
             with contextlib.suppress(OSError):
-                return await asyncio.open_connection("127.0.0.1", ports[(turn + i) % len(ports)])
+                return await asyncio.open_connection(self._host, ports[(turn + i) % len(ports)])
         return None
 
     async def _serve(self, client_reader, client_writer):
