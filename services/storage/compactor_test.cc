@@ -65,10 +65,14 @@ class CompactorTest : public ::testing::Test {
     return std::any_of(std::filesystem::directory_iterator(directory_), {},
                        [](const auto& file) { return file.path().extension() == ".sst"; });
   }
+  // Does not measure again after a success, because the size rises while a later compaction copies a table.
   bool ShrinksTo(uint64_t bytes) const {
     const absl::Time deadline = absl::Now() + absl::Seconds(30);
-    while (FileBytes() > bytes && absl::Now() < deadline) absl::SleepFor(absl::Milliseconds(10));
-    return FileBytes() <= bytes;
+    while (FileBytes() > bytes) {
+      if (absl::Now() > deadline) return false;
+      absl::SleepFor(absl::Milliseconds(10));
+    }
+    return true;
   }
 
   const std::string directory_ = absl::StrCat(
