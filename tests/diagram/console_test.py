@@ -12,12 +12,13 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 import unittest
 
 sys.path.insert(0, os.getcwd())
 from tests.diagram.browser import Browser, Page, find_chromium  # noqa: E402
 from tests.diagram.reader import Cluster, Reader, read_lessons  # noqa: E402
-from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start  # noqa: E402
+from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start, wait_for  # noqa: E402
 from tests.support.servers import RedisNode, make_primary  # noqa: E402
 
 MARKUP = "<img src=x onerror=a()>"
@@ -61,6 +62,16 @@ class OverviewTest(WithConsole):
         self.cluster.nodes["B"].start()
         reader.sees("#headline", "^Healthy")
         reader.sees("#events", "peer B is back")
+
+    def test_shows_a_member_that_joins_after_the_timeout_of_the_command(self):
+        timeout_s = 5
+        reader = self.open("AB", "--timeout", f"{timeout_s}s", flags=())
+        time.sleep(timeout_s)
+        member = self.cluster.nodes["A"]
+        new = self.enterContext(Node("C", "--clock", "logical", "--peers", member.address)).start()
+        wait_for("C to contact A", lambda: new.json("status")["state"] == "NODE_STATE_NOT_A_MEMBER")
+        member.cli("member", "add", new.address)
+        reader.sees("#member-C", "in sync")
 
     def test_tells_a_cut_link_from_a_full_disk(self):
         reader = self.open()

@@ -144,6 +144,13 @@ class DetachedTest(FunctionsTest):
             start(server)
             self.assertEqual(waiting.wait(TIMEOUT_S), 0)
 
+    def test_waiting_lookup_says_how_to_outlast_an_outage(self):
+        server = self.serve()
+        server.stop()
+        words = [server.programs.cli, "--server", server.address, "--timeout", "200ms", "outcome", "v1"]
+        waiting = subprocess.run([*words, "--wait"], capture_output=True, text=True, check=False)
+        self.assertIn("the call may still run; to wait through a longer outage, raise --timeout", waiting.stderr)
+
     def check_cancellation(self, owner, other):
         self.detach(owner, "build", "b1", "b2", "b3")
         wait_for("output", lambda: owner.post(SERVICE + "GetCall", requestId="b1").get("output"))
