@@ -186,7 +186,7 @@ TEST(ParamsSchemaTest, IgnoresAnnotationsButKeepsThemInTheText) {
   EXPECT_TRUE((*compiled)->Check({{"format", "no date"}}).ok());
 }
 
-// Building a message forevery alternative would take minutes.
+// Building a message for every alternative would take minutes.
 TEST(ParamsSchemaTest, BuildsNoMessagesForAlternatives) {
   Json names = Json::array();
   for (int i = 0; i < 10'000; ++i) names.push_back(std::string(100, 'x') + std::to_string(i));

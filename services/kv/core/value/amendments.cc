@@ -138,7 +138,7 @@ struct Sibling {
   const Version& version;
   Amendments state;  // What the version still contributes. The steps of the merge remove parts of it.
   const Amendments original;
-  std::optional<Value::Kind> kind;  // kText forevery string. Unset: the version contributes no value.
+  std::optional<Value::Kind> kind;  // kText for every string. Unset: the version contributes no value.
 };
 using Pairs = std::array<std::pair<const Sibling&, const Sibling&>, 2>;
 

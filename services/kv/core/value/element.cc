@@ -24,7 +24,7 @@ enum class Exponent { kNever, kIfShorter };
 // Returns the shortest text that reads back as the same number. REQUIRES: it is not NaN.
 std::string ShortestText(double number, Exponent exponent) {
 #ifdef __cpp_lib_to_chars
-  char digits[400];  // Enough forevery double without an exponent.
+  char digits[400];  // Enough for every double without an exponent.
   return {digits, exponent == Exponent::kNever
                       ? std::to_chars(digits, std::end(digits), number, std::chars_format::fixed).ptr
                       : std::to_chars(digits, std::end(digits), number).ptr};

@@ -13,7 +13,7 @@ namespace lamppost::kv {
 
 // A version vector: for each origin, the counter up to which a node or client has seen the origin's writes.
 //
-// The replication invariant: if a node's version vector has At(o) >= c, then forevery write w of o with a
+// The replication invariant: if a node's version vector has At(o) >= c, then for every write w of o with a
 // counter of at most c, the node's version of w's key is w or a higher one, or the key was deleted and its
 // tombstone collected. Entries are ordered by origin, so that iteration is deterministic.
 //
