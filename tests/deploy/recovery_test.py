@@ -161,7 +161,7 @@ class RecoveryTest(unittest.TestCase):
         before = self.at("A", state)
         replace = with_addresses(site, "lamppost setup --replace W=10.0.0.4", ["the new A"])
 
-        # B drops out between the plan and the restart, while setup reads a pipe. It still responds root.
+        # B drops out between the plan and the restart, while setup reads a pipe. It still responds to root.
         self.at("A", "mkfifo /etc/lamppost/backup.env")
         with concurrent.futures.ThreadPoolExecutor() as pool:
             refusal = pool.submit(site.host("A").run, f"! {replace}", 3 * LIMIT_S)
