@@ -1,7 +1,7 @@
 // A client for sentinel_clients_test.py. Its argument is "ioredis" or "node-redis".
 import { setTimeout } from "node:timers/promises";
 import Redis from "ioredis";
-import { createSentinel } from "redis-5";
+import { createSentinel } from "redis";
 
 const { SENTINELS, MASTER: name, PASSWORD: password, COUNTER } = process.env;
 const library = process.argv[2];
