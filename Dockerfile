@@ -1,33 +1,26 @@
 # The container image of Lamppost (docs/pair/docker.md):  docker build --tag lamppost .
 
-# Compiles the sources with Debian's libraries. ./run image replaces this stage with the files of the Debian package.
-#   /image/usr       the programs and their documentation
-#   /image/packages  the Debian packages that the programs need
+FROM docker.io/mambaorg/micromamba:2.10.0 AS micromamba
+
+# Builds the archive of ./run package, with the compiler and the libraries of environment.yml, and unpacks it into
+# /image/usr. ./run image replaces this stage with the files of the Debian package.
 FROM docker.io/library/debian:12-slim AS programs
 WORKDIR /src
-COPY third_party/packages.txt third_party/
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
 # Java, which Bazel needs, cannot be installed without the folder for its manual pages.
 RUN mkdir -p /usr/share/man/man1 && apt-get update \
-    && awk '$1 == "bazel" || $1 == "libraries" { print $2 }' third_party/packages.txt \
-    | DEBIAN_FRONTEND=noninteractive xargs apt-get install --yes --no-install-recommends
+    && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends bazel-bootstrap ca-certificates
 COPY . .
-# The cache outlasts the build, so the next build compiles only the changed files.
-RUN --mount=type=cache,id=lamppost,target=/root/.cache/lamppost \
-    LAMPPOST_BAZEL_STARTUP=--batch bash run build && rm -rf /root/.cache/bazel
-RUN install -D --strip -t /image/usr/bin dist/* \
-    && install -D -t /image/usr/share/doc/lamppost LICENSE *.md \
-    && find docs -type f ! -name BUILD.bazel -exec install -D {} /image/usr/share/doc/lamppost/{} \; \
-    && find proto -name '*.proto' -exec install -D {} /image/usr/share/lamppost/{} \; \
-    && find /image/usr/share -type f -exec chmod 644 {} + \
-    && objdump -p dist/* | awk '$1 == "NEEDED" { print "*/" $2 }' | xargs dpkg --search >owners \
-    && cut -d : -f 1 owners | sort -u >/image/packages
+# The cache outlasts the build, so the next build downloads nothing, and compiles only the changed files.
+RUN --mount=type=cache,id=lamppost,target=/root/.cache/lamppost,sharing=locked \
+    MAMBA_ROOT_PREFIX=/root/.cache/lamppost/conda LAMPPOST_BAZEL_STARTUP=--batch bash run package --archive \
+    && mkdir -p /image/usr && tar --extract --file dist/*.tar.gz --directory /image/usr --strip-components=1 \
+    && rm -rf .cache dist /root/.cache/bazel
 
 FROM docker.io/library/debian:12-slim
-COPY --from=programs /image/packages /usr/share/lamppost/packages
 # The user has a fixed id, so that volumes stay readable with later images.
 RUN apt-get update \
-    && DEBIAN_FRONTEND=noninteractive xargs apt-get install --yes --no-install-recommends ca-certificates redis-tools \
-    </usr/share/lamppost/packages \
+    && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ca-certificates redis-tools \
     && apt-get clean && rm -rf /var/lib/apt/lists/* \
     && groupadd --system --gid 800 lamppost \
     && useradd --system --uid 800 --gid 800 --home-dir /var/lib/lamppost lamppost \

@@ -31,10 +31,10 @@ dependencies:
   - snappy=1.2.2
   - zstd=1.5.7
   # For building and testing.
-  - gxx=14.4.0
+  - gxx=16.2.0
   - binutils=2.46.1
   - sysroot_linux-64=2.34  # The oldest glibc on which the programs run. ./run adapts the name to the architecture.
   - pkg-config=0.29.2
   - patchelf=0.19.2
-  - gtest=1.17.0
-  - gmock=1.17.0
+  - gtest=1.18.0
+  - gmock=1.18.0

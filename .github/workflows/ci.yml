@@ -13,25 +13,29 @@ permissions:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
-    # The system on which the project is tested. Bazel's sandbox and some tests need the right to create namespaces, and
-    # the tests need a first process that collects ended ones.
+    # Debian 13 with GCC 16. ./run takes Python from conda-forge. Bazel's sandbox and some tests need the right to create
+    # namespaces, and the tests need a first process that collects ended ones.
     container:
-      image: debian:12
+      image: gcc:16
       options: --privileged --init
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+          fetch-depth: 0 # Lint reads the history of tests/lint/exempt.txt.
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
-          node-version: 22
-      - uses: actions/cache@v4
+          node-version: 26
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/cache@v6
         with:
           path: /var/cache/lamppost
           key: build-${{ github.sha }}
@@ -40,20 +44,19 @@ jobs:
         env:
           LAMPPOST_BUILD_CACHE: /var/cache/lamppost
 
-  # The two commands of the README, directly on the systems that the job above does not cover.
+  # The two commands of the README, without GCC 16, on the systems that the job above does not cover.
   newcomer:
     strategy:
       fail-fast: false
       matrix:
-        system: [ubuntu-22.04, ubuntu-22.04-arm, ubuntu-24.04-arm]
+        system: [ubuntu-22.04, ubuntu-26.04, ubuntu-26.04-arm]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - if: startsWith(matrix.system, 'ubuntu-22.04')
-        uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: ./run demo
@@ -64,11 +67,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        system: [ubuntu-24.04, ubuntu-24.04-arm]
+        system: [ubuntu-26.04, ubuntu-26.04-arm]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: docker compose -f deploy/compose.yaml up --build --wait
@@ -79,40 +82,43 @@ jobs:
   build:
     if: github.ref_type == 'tag'
     needs: test
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 150
     container:
-      image: debian:12
+      image: gcc:16
       options: --privileged --init
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag names the version, and that later versions have fixtures to test against
         run: test "$GITHUB_REF_NAME" = "v$(cat VERSION)" && test -d "tests/compatibility/$(cat VERSION)"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
-          node-version: 22
+          node-version: 26
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          cache: false
       # Without the cache, so that the released programs come only from the tagged sources.
       - run: ./run release
         env:
           LAMPPOST_BUILD_CACHE: "off"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: dist/release
           if-no-files-found: error
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: dist/playground
 
   publish:
     needs: build
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     permissions:
       contents: write
       pages: write
@@ -121,10 +127,10 @@ jobs:
       name: github-pages
       url: ${{ steps.playground.outputs.page_url }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: release
@@ -138,4 +144,4 @@ jobs:
           gh release create "$GITHUB_REF_NAME" release/* --verify-tag --title "Lamppost $version" \
             --notes-file notes.md --prerelease="$is_prerelease"
       - id: playground
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

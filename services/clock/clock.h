@@ -165,7 +165,6 @@ struct Timestamp {
   uint64_t counter = 0;
   Origin origin;
 
-  // The comparisons are not defaulted, because applications include this header with C++17.
   friend bool operator==(const Timestamp& a, const Timestamp& b) {
     return a.counter == b.counter && a.origin == b.origin;
   }

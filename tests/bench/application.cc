@@ -181,7 +181,7 @@ absl::Status MeasureJobQueues(const RedisPrograms& redis, const std::string& dir
   absl::Status status;
   if (parts.bullmq && client.empty()) {
     report->notes.push_back(
-        "BullMQ: skipped, because it needs Node.js 20 or later, npm, and the npm registry");
+        "BullMQ: skipped, because it needs Node.js 26 or later, npm, and the npm registry");
   } else if (parts.bullmq) {
     status = ApplicationBench(redis, directory + "/bullmq", report).RunBullmq(client);
   }

@@ -12,6 +12,7 @@ import http.server
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -70,6 +71,7 @@ def served():
         server.shutdown()
 
 
+@unittest.skipUnless(find_chromium(), "Chromium was not found; install it or set $CHROMIUM to its path")
 class InChromium(unittest.TestCase):
     def setUp(self):
         self.browser = self.enterContext(Browser(find_chromium()))
@@ -100,6 +102,7 @@ class InEveryBrowser:
             self.assertEqual(self.player.until(SCRIPT, commands.__ne__), expected, path)
 
 
+@unittest.skipUnless(shutil.which("firefox-esr"), "firefox-esr was not found")
 class Firefox(InEveryBrowser, unittest.TestCase):
     def setUp(self):
         self.player = Player(self.enterContext(FirefoxPage((FOLDER / "index.html").as_uri())))

@@ -10,9 +10,5 @@ script=$(
 )
 bash -n <<<"$script"
 shellcheck --severity=warning - <<<"$script"
-find_cfn_lint || {
-  status=$?
-  echo "$WHY_NO_CFN_LINT"
-  exit "$status"
-}
+need_tool cfn_lint
 "$CFN_LINT" "$template"

@@ -1,8 +1,4 @@
 # actionlint accepts the workflows of GitHub Actions, and shellcheck the scripts in them.
 # shellcheck shell=bash
-find_actionlint || {
-  status=$?
-  echo "$WHY_NO_ACTIONLINT"
-  exit "$status"
-}
+need_tool actionlint
 "$ACTIONLINT" .github/workflows/*.yml

@@ -60,7 +60,9 @@ def enter_namespace(kind):
     unshare = ctypes.CDLL(None).unshare
     maps = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
     if unshare(kind) != 0:
-        if unshare(NEW_USER | kind) != 0:
+        # AppArmor can permit a user namespace, but deny all rights in it. There is no way back, so a child tries first.
+        trial = subprocess.run(["unshare", "--map-root-user", "--mount", "--net", "true"], stderr=subprocess.DEVNULL)
+        if trial.returncode != 0 or unshare(NEW_USER | kind) != 0:
             raise unittest.SkipTest("cannot create namespaces (run as root)")
         for name, text in maps.items():
             pathlib.Path("/proc/self", name).write_text(text)
@@ -68,8 +70,12 @@ def enter_namespace(kind):
 
 def _read_page(host, port, path):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{host}:{port}/{path}", timeout=TIMEOUT_S) as page:
-        return page.read().decode()
+    try:
+        with opener.open(f"http://{host}:{port}/{path}", timeout=TIMEOUT_S) as page:
+            return page.read().decode()
+    except urllib.error.HTTPError as error:
+        error.close()
+        raise
 
 
 @contextlib.contextmanager

@@ -21,6 +21,7 @@ class ScriptTest(unittest.TestCase):
     def setUp(self):
         self.top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR"))))
         shutil.copy("run", self.top)
+        shutil.copy(".python-version", self.top)
         shutil.copytree("tools/run.d", self.top / "tools/run.d")
         self.write("tests/allowed_skips.txt", "# A comment.\n\nSuite.Allowed\n")
 
@@ -30,11 +31,20 @@ class ScriptTest(unittest.TestCase):
         path.write_text(textwrap.dedent(text))
         path.chmod(0o755)
 
+    def override(self, library, text):
+        with open(self.top / f"tools/run.d/lib/{library}.sh", "a") as script:
+            print(text, file=script)
+
+    def write_gcc(self, name, version, root=""):
+        self.write(f"bin/{name}", f"""#!/bin/bash
+            case $1 in -print-sysroot) echo {root} ;; --version) echo {version} ;; *) echo {int(version)} ;; esac""")
+
     def run_verb(self, verb, exit_code, **variables):
         """Returns the lines of the standard output."""
         variables.update(PATH=f"{self.top}/bin:{os.environ['PATH']}", HOME=self.top, TMPDIR=self.top)
         result = subprocess.run([self.top / "run", verb], env=variables, capture_output=True, text=True, check=False)
         self.assertEqual(result.returncode, exit_code, result.stdout + result.stderr)
+        self.errors = result.stderr
         return result.stdout.splitlines()
 
 
@@ -117,7 +127,8 @@ class BazelTest(ScriptTest):
         self.cache = self.top / ".cache/lamppost/build-cache"
         self.write("third_party/packages.txt", "libraries libabsl-dev bash a library")
         self.write("bin/bazel", """[ "$1" != test ] || printf '%s\\n' "$@" """)
-        self.write("bin/gcc", "echo 12.1")
+        self.write_gcc("gcc", 16.1)
+        self.override("libraries", "_bazel=(bazel); _need_bazel() { :; }")
         self.write("bin/dpkg-query", "echo libabsl-dev 1")
         self.write("tools/run.d/sample.sh", """
             for name in common packages registry_tools steps bazel bazel_tests; do source tools/run.d/lib/$name.sh; done
@@ -141,11 +152,17 @@ class BazelTest(ScriptTest):
     def test_only_an_upgrade_changes_the_actions(self):
         before = self.options("--action_env=")
         self.assertEqual(self.options("--action_env="), before)
-        for program, text in ("gcc", "echo 12.2"), ("dpkg-query", "echo libabsl-dev 2"):
-            self.write(f"bin/{program}", text)
+        for upgrade in lambda: self.write_gcc("gcc", 16.2), lambda: self.write("bin/dpkg-query", "echo libabsl-dev 2"):
+            upgrade()
             after = self.options("--action_env=")
-            self.assertNotEqual(after, before, program)
+            self.assertNotEqual(after, before)
             before = after
+
+    def test_the_tests_get_the_current_python(self):
+        [path] = self.options("--test_env=PATH=")
+        version = subprocess.check_output(["python3", "--version"], env={"PATH": path}, text=True)
+        self.assertRegex(version, rf"^Python {(self.top / '.python-version').read_text().strip()}")
+        self.assertIn(f"build --test_env=PATH={path}\n", (self.top / ".cache/toolchain.bazelrc").read_text())
 
     def test_empties_only_a_cache_that_is_too_large(self):
         entry = self.cache / "cas/entry"
@@ -176,24 +193,99 @@ class MemoryTest(ScriptTest):
         self.assertEqual(self.compilers(1900, swap_mib=2048), ["1"])
 
 
-class OtherSystemTest(ScriptTest):
-    """A system whose packages ./run cannot use, with a Bazel on the PATH that is too new."""
+class ToolchainTest(ScriptTest):
+    """A Debian with all libraries, and with a Bazel on the PATH that is too new. Bazel prints its arguments."""
 
-    def test_takes_bazel_and_the_programs_of_the_tests_from_conda(self):
-        self.write("third_party/packages.txt", "bazel no-such-package - Bazel")
+    def setUp(self):
+        super().setUp()
+        self.write("third_party/packages.txt", "")
         self.write("environment.yml", "")
         self.write("bin/bazel", "exit 1")
         self.write("bin/micromamba", """
             mkdir -p "${!#}/bin"
-            for name in g++ grpcurl bazel-real; do cp "$HOME/arguments" "${!#}/bin/$name"; done""")
-        self.write("arguments", """#!/bin/sh\nprintf '%s\\n' "$@" """)
-        with open(self.top / "tools/run.d/lib/packages.sh", "a") as script:
-            script.write("_system_is_known() { false; }\n")
+            for name in g++ grpcurl bazel-real python3.15; do cp "$HOME/arguments" "${!#}/bin/$name"; done""")
+        self.write("arguments", """#!/bin/sh\nprintf '%s\\n' "$0" "$@" """)
+        self.write_gcc("gcc", 12.2)
+        self.write("bin/gcc-16", "exit 127")
+        self.override("packages", "can_install_packages() { true; }")
+        self.override("libraries", "_bazel=(./arguments)")
         self.write("tools/run.d/sample.sh", "./run bazel test 'two words'")
+
+    def assert_compiler(self, pattern):
+        self.assertRegex("\n".join(self.run_verb("sample", 0)), rf"(?m)^--repo_env=CC={pattern}$")
+
+    def test_takes_gcc_16_from_the_path_under_either_name(self):
+        self.write_gcc("gcc-16", 16.2)
+        self.assert_compiler(f"{self.top}/bin/gcc-16")
+        self.write_gcc("gcc", 17.1, root="/")
+        self.assert_compiler(f"{self.top}/bin/gcc")
+
+    def test_takes_the_compiler_of_the_environment_file_otherwise(self):
+        self.assert_compiler(r".*/conda/libraries-\w+/bin/gcc")
+        self.write_gcc("gcc", 16.2, root="/opt/conda/sysroot")
+        self.assert_compiler(r".*/conda/libraries-\w+/bin/gcc")
+
+    def test_says_in_two_lines_what_to_install(self):
+        self.override("conda", 'command() { [ "$2" != micromamba ] && builtin command "$@"; }')
+        self.run_verb("sample", 1)
+        self.assertRegex(self.errors, r"\A.*needs micromamba.*GCC 16.*\nInstall micromamba.*\n\Z")
+        self.run_verb("sample", 1, LAMPPOST_LIBRARIES="debian")
+        self.assertRegex(self.errors, r"\A.*need GCC 16.*\nInstall it.*\n\Z")
+
+    def test_takes_python_from_conda_if_that_of_the_system_is_old(self):
+        for name in "python3", "python3.15":
+            self.write(f"bin/{name}", "exit 1")
+        self.run_verb("sample", 0)
+        self.assertEqual((self.top / ".cache/bin/python3").resolve(), self.top / ".cache/conda/python-3.15/bin/python3.15")
+
+    def test_takes_bazel_and_the_programs_of_the_tests_from_conda_on_another_system(self):
+        self.override("packages", "can_install_packages() { false; }")
+        self.override("libraries", "_bazel=(/no/such/bazel)")
         arguments = "\n".join(self.run_verb("sample", 0))
-        self.assertRegex(arguments, r"(?m)^--repo_env=CC=.*/conda/libraries-\w+/bin/gcc$")
+        self.assertRegex(arguments, r"(?m)^/.*/bazel-6[.\d]+/bin/bazel-real$")
         self.assertRegex(arguments, r"(?m)^--test_env=PATH=.*/conda/programs-\w+/bin:")
         self.assertRegex(arguments, r"(?m)^two words$")
+
+
+class ToolsTest(ScriptTest):
+    def script(self, text):
+        self.write("tools/run.d/sample.sh",
+                   f"for name in common packages registry_tools; do source tools/run.d/lib/$name.sh; done\n{text}")
+        return self.run_verb("sample", 0)
+
+    def test_tells_an_unreachable_pypi_from_a_package_that_does_not_install(self):
+        self.write("bin/python3", """[ "$1" != --version ] && install -D "$HOME/pip" "$3/bin/pip" || echo Python 3""")
+        for pip, reason in ("false", "PyPI cannot be reached"), ('[[ $* == *" index "* ]]', "PyPI answers, but cfn-lint"):
+            self.write("pip", f"#!/bin/bash\n{pip}")
+            self.assertIn(reason, self.script('find_cfn_lint || echo "$WHY_NO_CFN_LINT"')[0])
+
+    def test_refuses_an_old_go(self):
+        for version, lines in ("1.9.7", ["Go 1.27 or later is not on the PATH, which has Go 1.9.7"]), ("1.27.0", []):
+            self.write("bin/go", f"#!/bin/sh\necho go version go{version} linux/amd64")
+            self.assertEqual(self.script("has_go || true"), lines)
+
+    def test_installs_the_other_packages_if_the_system_lacks_one(self):
+        self.write("third_party/packages.txt", "all firefox-none - a browser\nall virtual - a name\nall offered - a tool\n")
+        self.write("bin/apt-cache", r"printf 'virtual:\n  Candidate: (none)\noffered:\n  Candidate: 1:2\n'")
+        self.script('can_install_packages() { true; }; _apt() { echo "$*" >>calls; }; need_packages all')
+        self.assertEqual((self.top / "calls").read_text(), "update\ninstall --no-install-recommends offered\n")
+        self.assertIn("no package firefox-none", self.errors)
+
+
+class NamespaceTest(unittest.TestCase):
+    def test_skips_if_a_user_namespace_has_no_rights(self):
+        # A root without capabilities can create a user namespace, but cannot map itself into it, as under AppArmor.
+        powerless = ["unshare", "--map-root-user", "setpriv", "--bounding-set=-all"]
+        if subprocess.run([*powerless, "true"], check=False).returncode != 0:
+            self.skipTest("cannot create namespaces (run as root)")
+        script = """
+            import os, unittest
+            from tests.support.nodes import NEW_NETWORK, enter_namespace
+            before = os.readlink("/proc/self/ns/net")
+            with unittest.TestCase().assertRaises(unittest.SkipTest):
+                enter_namespace(NEW_NETWORK)
+            assert os.readlink("/proc/self/ns/net") == before"""
+        subprocess.run([*powerless, sys.executable, "-B", "-c", textwrap.dedent(script)], check=True)
 
 
 class LintTest(ScriptTest):
@@ -239,8 +331,8 @@ class ReleaseTest(ScriptTest):
             "tree/share/doc/lamppost/libraries.txt": "",
         }.items():
             self.write(name, text)
-        with open(self.top / "tools/run.d/lib/registry_tools.sh", "a") as script:
-            script.write('_find() { printf -v "$1" %s "${1,,}"; }\n')
+        self.override("registry_tools", '_find() { printf -v "$1" %s "${1,,}"; }')
+        self.override("libraries", "_bazel=(bazel); _need_bazel() { :; }")
         self.write_test("portable_test", "pass")
         self.write_test("release_test", "pass")
 

@@ -3,8 +3,8 @@
 #
 # usage: ./run bazel COMMAND [ARG…]
 # Installs what is missing, and passes all arguments to Bazel. Paths are relative to the project's root directory.
-# Use it on systems such as Ubuntu 22.04, where Bazel, the compiler and the libraries come from conda-forge and are not
-# on the PATH. With Debian's packages, a plain `bazel` does the same.
+# Use it if the compiler and the libraries come from conda-forge, or if the `bazel` on your PATH is version 7 or later.
+# With GCC 16 and Debian's packages, Debian's `bazel` does the same.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
@@ -17,7 +17,8 @@ esac
 need_build_tools
 if [ "$1" = test ]; then
   need_programs demo test
-  need_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
+  need_python
+  find_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
 fi
 keep_bazel_server
 note_step "bazel $1"

@@ -5,7 +5,7 @@
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them.
 # docs/reference/benchmarks.md explains the results. Redis and HAProxy are measured, too, if they are installed, and
 # Valkey and Kvrocks if micromamba can install them. The first run builds etcd from its Go module, which takes about
-# 3 minutes. The bullmq benchmark needs Node.js 20 or later, with npm.
+# 3 minutes. The bullmq benchmark needs Node.js 26 or later, with npm.
 # The run shown on that page takes about 30 minutes; a run with the default options takes more than twice as long.
 # The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
@@ -19,7 +19,7 @@ bench=//tests/bench:bench
 disk=//tests/support:libdisk.so
 
 need_build_tools
-need_packages bench
+need_python
 say "building"
 run_bazel build --config=opt "$node" "$rpc" "$bench" "$disk"
 bin=$(bazel_bin)

@@ -74,6 +74,7 @@ else
 fi
 need_build_tools
 need_packages chaos
+need_python
 say "building"
 labels=()
 for file in "${files[@]}"; do labels+=("//${file%/*}:${file##*/}"); done

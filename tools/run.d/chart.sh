@@ -21,6 +21,7 @@ skip() {
 isolated=$LAMPPOST_TOP/tools/run.d/lib/isolated.sh
 [ "$(id -u)" = 0 ] || skip "needs root"
 need_packages containers chart
+need_python
 "$isolated" ip link add hosts type bridge || skip "cannot create namespaces with a network bridge"
 find_helm || skip "needs Helm: $WHY_NO_HELM"
 find_kubectl || skip "needs kubectl: $WHY_NO_KUBECTL"

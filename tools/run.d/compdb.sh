@@ -2,7 +2,7 @@
 # compdb: write compile_commands.json for editors
 #
 # usage: ./run compdb
-# Installs missing packages, generates the headers of the .proto files, and lists the command that compiles each source
+# Installs missing packages, generates headers such as those of the .proto files, and lists the command that compiles each source
 # file. Editors with clangd read this list. Run it again after you add a file or change a .proto file.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -10,9 +10,9 @@ source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
 no_options "$0" "$@"
 
 need_build_tools
-need_packages compdb
+need_python
 targets="set($(all_targets))"
-mapfile -t generators < <(run_bazel query "attr(cmd, protoc, $targets)")
+mapfile -t generators < <(run_bazel query "attr(outs, '\.h[],]', $targets) except //third_party/precompiled/...")
 say "generating headers"
 run_bazel build --config=opt --config=separate "${generators[@]}"
 root=$(run_bazel info --config=opt execution_root 2>/dev/null)

@@ -31,7 +31,7 @@ done
 [ ${#folders[@]} -gt 0 ] || folders=(services/clock services/kv/core services/rpc/core)
 
 need_build_tools
-need_packages coverage
+need_python
 counters=$(mktemp -d)
 at_exit rm -rf "$counters"
 
@@ -69,8 +69,7 @@ for simulator in "${simulators[@]}"; do
   done < <(find "$folder" -name '*.plan' -print0)
 done
 
-gcov=gcov
-[ "$LAMPPOST_LIBRARIES" = debian ] || gcov=$LAMPPOST_PREFIX/bin/gcov
+gcov=${GCC%/*}/gcov${GCC##*/gcc}
 rm -rf "$LAMPPOST_CACHE/coverage"
 find "$counters" -name '*.gcno' -exec "$gcov" --json-format --stdout {} + 2>"$counters/gcov.log" |
   python3 -B tools/run.d/lib/coverage_report.py "$LAMPPOST_CACHE/coverage" "${folders[@]}" ||

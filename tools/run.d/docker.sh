@@ -21,22 +21,42 @@ skip() {
   exit 77
 }
 
-# The engine has no route out. So the base image contains a repository with the packages that the Dockerfile installs.
+# fill_conda_cache DIRECTORY: downloads what ./run package installs from conda-forge. The archives stay packed.
+fill_conda_cache() {
+  local download=(--yes --quiet --download-only --prefix "$LAMPPOST_WORK/unused")
+  say "downloading the packages from conda-forge that the Dockerfile installs"
+  write_environment_file "$LAMPPOST_WORK/environment.yml"
+  CONDA_PKGS_DIRS=$1 micromamba env create "${download[@]}" --file "$LAMPPOST_WORK/environment.yml"
+  CONDA_PKGS_DIRS=$1 micromamba create "${download[@]}" --override-channels --channel conda-forge "python=$(<.python-version)"
+  find "$1" -path '*/info/index.json' -printf '%h/..\0' | xargs -0 -r realpath -z | xargs -0 -r rm -r
+}
+
+# The engine has no route out. So the base image contains all packages that the Dockerfile installs: a repository for
+# apt, and a filled cache for micromamba.
 # shellcheck disable=SC2016
 create_offline_base_image() {
-  local packages
-  packages=$(_packages_of bazel libraries | cut -d ' ' -f 1 | xargs echo redis-tools)
+  fill_conda_cache "$LAMPPOST_WORK/conda"
   create_base_image "$1" \
     --customize-hook='mkdir -p "$1/packages/partial"' \
-    --customize-hook="chroot \"\$1\" apt-get -qq -o Dir::Cache::Archives=/packages --download-only \
-      --no-install-recommends install $packages" \
+    --customize-hook='chroot "$1" apt-get -qq -o Dir::Cache::Archives=/packages --download-only \
+      --no-install-recommends install bazel-bootstrap ca-certificates redis-tools' \
     --customize-hook='cd "$1/packages" && dpkg-scanpackages . >Packages' \
-    --customize-hook='echo "deb [trusted=yes] file:/packages ./" >"$1/etc/apt/sources.list"'
+    --customize-hook='echo "deb [trusted=yes] file:/packages ./" >"$1/etc/apt/sources.list"' \
+    --customize-hook='mv "$LAMPPOST_WORK/conda" "$1/packages"' \
+    --customize-hook='echo "{offline: true, pkgs_dirs: [/packages/conda]}" >"$1/root/.mambarc"'
+}
+
+# The Dockerfile copies only this file from micromamba's image.
+create_micromamba_image() {
+  install -D -t "$LAMPPOST_WORK/micromamba/bin" "$(command -v micromamba)"
+  tar --create --file "$1" --directory "$LAMPPOST_WORK/micromamba" bin
 }
 
 isolated=$LAMPPOST_TOP/tools/run.d/lib/isolated.sh
 [ "$(id -u)" = 0 ] || skip "needs root"
+command -v micromamba >/dev/null || skip "needs micromamba"
 need_packages containers docker image
+need_python
 "$isolated" ip link add test type bridge || skip "cannot create namespaces with a cgroup and a network bridge"
 for tool in containerd dockerd docker debian_compose debian_buildx compose buildx; do
   reason=WHY_NO_${tool^^}
@@ -56,8 +76,9 @@ if [[ $* == *image_test* ]]; then
   export LAMPPOST_IMAGE
 fi
 if [[ $* == *dockerfile_test* ]]; then
-  export BASE_IMAGE LAMPPOST_BASE=$LAMPPOST_WORK/base.tar
+  export BASE_IMAGE MICROMAMBA_IMAGE LAMPPOST_BASE=$LAMPPOST_WORK/base.tar LAMPPOST_MICROMAMBA=$LAMPPOST_WORK/micromamba.tar
   create_offline_base_image "$LAMPPOST_BASE"
+  create_micromamba_image "$LAMPPOST_MICROMAMBA"
 fi
 step docker "$isolated" python3 -m unittest -v "$@"
 print_summary

@@ -13,6 +13,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
 no_options "$0" "$@"
 
 need_packages fixtures
+need_python
 find_buf || die "cannot record the protos without buf: $WHY_NO_BUF"
 find_grpc_python || die "cannot record Sync messages without grpcio: $WHY_NO_GRPC_PYTHON"
 find_redis_server || die "cannot record the JSON of import and export without redis-server: $WHY_NO_REDIS_SERVER"

@@ -19,6 +19,8 @@ case ${1:-} in -*) no_options "$0" "$@" ;; esac
   exit 77
 }
 need_packages hosts
+need_python
+find_yaml_python || die "cannot read the EC2 template without PyYAML: $WHY_NO_YAML_PYTHON"
 export PYTHONPATH=$LAMPPOST_TOP/tests/deploy PYTHONDONTWRITEBYTECODE=1
 export LAMPPOST_HOSTS=$LAMPPOST_CACHE/hosts
 mkdir -p "$LAMPPOST_HOSTS"
@@ -46,7 +48,7 @@ export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE
 [ $# -gt 0 ] || set -- package_test setup_test two_hosts_test witness_test recovery_test backup_test \
   restore_test cluster_test operations_test tls_test ec2_test abuse_test
 if [[ $* == *setup_test* ]]; then
-  need_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
+  find_grpcurl || die "cannot run the tests without grpcurl: $WHY_NO_GRPCURL"
 fi
-step hosts python3 -m unittest -v "$@"
+step hosts "$YAML_PYTHON" -m unittest -v "$@"
 print_summary

@@ -23,7 +23,6 @@ package=${PACKAGE:-$(./run package | sed -n '/\.deb$/p')}
 version=$(dpkg-deb -f "$package" Version | tr '~' -)
 mkdir "$work/programs"
 dpkg-deb --extract "$package" "$work/programs/image"
-touch "$work/programs/image/packages" # The package brings its libraries.
 
 create_base_image "$work/base.tar"
 container=$("${buildah[@]}" from scratch)

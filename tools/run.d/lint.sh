@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# lint: check layout, style and layering; lint --fix formats
+# lint: check layout and layering, and look for bugs in new files; lint --fix formats
 #
 # usage: ./run lint [--fix]
 # Installs missing tools and runs the checks in tests/lint. With --fix, the formatters (buf, buildifier,
@@ -18,5 +18,6 @@ fi
 no_options "$0" "$@"
 
 need_packages lint
+need_python
 run_lint_checks "$mode"
 print_summary

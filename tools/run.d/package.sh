@@ -1,25 +1,33 @@
 #!/usr/bin/env bash
 # package: build the tar archive, the Debian package and the Python client into dist/
 #
-# usage: ./run package
+# usage: ./run package [--archive]
 # Builds the programs with the current libraries (environment.yml), and packs them with these libraries, systemd units,
 # manual pages, the documentation, the protos, shell completions, sample settings, a dashboard and alert rules. Prints
 # the paths of the results:
 #   dist/lamppost-VERSION-linux-ARCH.tar.gz  runs after unpacking, on any Linux with glibc 2.34 or later
 #   dist/lamppost_VERSION_ARCH.deb           for Debian and Ubuntu; skipped without debhelper
-#   dist/lamppost-VERSION-py3-none-any.whl   the Python client; skipped without setuptools and wheel
+#   dist/lamppost-VERSION-py3-none-any.whl   the Python client; skipped without PyPI
+# --archive builds only the archive, as the Dockerfile does.
 # Needs micromamba, mamba or conda. Needs no root, but installs other missing packages if it can. Every build in the
 # same directory gives the same bytes.
 export LAMPPOST_LIBRARIES=current
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/package_tree.sh"
+
+scope=all
+if [ "${1:-}" = --archive ]; then
+  scope=archive
+  shift
+fi
 no_options "$0" "$@"
 
 need_build_tools
-need_packages package
-command -v python3 >/dev/null || die "cannot bundle the libraries without python3: install it"
+need_python
+[ "$scope" = archive ] || need_packages package
 say "building the programs"
 labels=(//clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc)
 run_bazel build --config=release "${labels[@]}"
@@ -37,6 +45,7 @@ done
 complete_tree "$tree"
 mkdir -p dist
 pack_archive "$tree" dist
+[ "$scope" = all ] || exit 0
 
 if command -v dpkg-buildpackage >/dev/null && command -v dh >/dev/null; then
   pack_debian "$tree" dist
@@ -44,13 +53,8 @@ else
   say "skipping the Debian package, which needs dpkg-dev and debhelper"
 fi
 
-if /usr/bin/python3 -c 'import setuptools, wheel' 2>/dev/null; then
-  run_bazel build --config=release //clients/python:wheel
-  wheel=$bin/clients/python/lamppost.whl
-  # pip needs the version in the file's name, in Python's own spelling.
-  name=$(python3 -m zipfile -l "$wheel" | sed -n 's|\.dist-info/METADATA .*||p')-py3-none-any.whl
-  install -m 644 "$wheel" "dist/$name"
-  echo "dist/$name"
+if find_wheel_python; then
+  clients/python/build_wheel.sh "$WHEEL_PYTHON" dist
 else
-  say "skipping the Python client, which needs setuptools and wheel for /usr/bin/python3"
+  say "skipping the Python client, which needs setuptools: $WHY_NO_WHEEL_PYTHON"
 fi

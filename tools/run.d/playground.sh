@@ -1,18 +1,33 @@
 #!/usr/bin/env bash
 # playground: build a page with a simulated cluster into dist/playground
 #
-# usage: ./run playground
-# Installs Emscripten, and compiles the replication core to WebAssembly. Open dist/playground/index.html from the
-# disk, or copy the directory to any web server. The first run takes about 5 minutes. docs/labs/teaching.md describes
-# the page.
+# usage: ./run playground [--check]
+# Installs Emscripten from conda-forge and esbuild from npm, and compiles the replication core to WebAssembly. Open
+# dist/playground/index.html from the disk, or copy the directory to any web server. The first run takes about 5 minutes.
+# docs/labs/teaching.md describes the page.
+# --check only checks that the sources compile, as CI does.
+# Exit status 77: a tool is not available.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
 
+mode=build
+if [ "${1:-}" = --check ]; then
+  mode=check
+  shift
+fi
 no_options "$0" "$@"
 need_packages playground
+for tool in emscripten esbuild; do
+  reason=WHY_NO_${tool^^}
+  "find_$tool" && continue
+  echo "./run playground needs $tool: ${!reason}"
+  exit 77
+done
+PATH=${EMSCRIPTEN%/*}:$PATH
 # With -Oz, Emscripten turns inlining off. Calls to the small functions of the standard library then take more room.
-flags=(-std=c++20 -Oz -finline-functions -flto -DNDEBUG -fno-exceptions -fno-rtti)
-cache=$LAMPPOST_CACHE/playground-$(em++ -dumpversion)-$(cksum <<<"${flags[*]}" | cut -d" " -f1)
+flags=(-std=c++23 -Oz -finline-functions -flto -DNDEBUG -fno-exceptions -fno-rtti)
+cache=$LAMPPOST_CACHE/playground-$EMSCRIPTEN_VERSION-$(cksum <<<"${flags[*]}" | cut -d" " -f1)
 work=$(mktemp -d)
 at_exit rm -rf "$work"
 out=$LAMPPOST_TOP/dist/playground
@@ -30,12 +45,11 @@ fetch_abseil() {
   (cd "$work" && "${apt[@]}" source --download-only abseil >/dev/null) ||
     die "cannot fetch the source package abseil; check that apt reaches your distribution's repository"
   tar -xf "$work"/abseil_*.orig.tar.?z -C "$cache/include" --strip-components=1 --wildcards '*/absl'
+  ln -sf /usr/include/nlohmann /usr/include/xxhash.h "$cache/include/"
 }
 
 build_abseil() {
   say "compiling Abseil to WebAssembly, once"
-  fetch_abseil
-  ln -sf /usr/include/nlohmann /usr/include/xxhash.h "$cache/include/"
   (
     cd "$cache/include/absl"
     find . -name '*.cc' | grep -vE 'test|benchmark|mock|fuzz|matchers|_win\b|print_hash|failure_signal|scoped_set_env|^\./(flags|random|log)/' |
@@ -50,6 +64,10 @@ compile() {
   local name=$1
   shift
   printf '#include "%s"\n' tests/mutations/mutation.h "$@" | grep -v _test.cc >"$name.cc"
+  if [ "$mode" = check ]; then
+    em++ "${flags[@]}" -I. -DXXH_INLINE_ALL -fsyntax-only "$name.cc"
+    return
+  fi
   em++ "${flags[@]}" -I. -DXXH_INLINE_ALL -E -P "$name.cc" -o "$name.ii"
   cmp -s "$name.ii" "$cache/$name.ii" && return
   em++ "${flags[@]}" -I. -DXXH_INLINE_ALL -c "$name.cc" -o "$cache/$name.o"
@@ -57,7 +75,7 @@ compile() {
 }
 
 # The deliberate bugs are patches to a copy of the sources. All of them are off until a lesson switches one on.
-build_core() {
+compile_core() {
   say "compiling the core"
   cp -r --parents services clients/diagram tests/mutations playground "$work"
   cd "$work"
@@ -72,8 +90,11 @@ build_core() {
   compile script services/kv/core/testing/*.cc tests/mutations/{mutation,linked}.cc &
   compile playground playground/*.cc
   wait $!
+}
+
+link_core() {
   em++ -O1 -g0 "$cache"/{replicator,node,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM -sMALLOC=emmalloc \
-    -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2 \
+    -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sSTACK_SIZE=262144 -Wl,--lto-O2 \
     -sERROR_ON_UNDEFINED_SYMBOLS=0 -sWARN_ON_UNDEFINED_SYMBOLS=0
   wasm-opt -Oz --low-memory-unused --strip-debug core.wasm -o core.wasm
   cd "$LAMPPOST_TOP"
@@ -84,16 +105,21 @@ build_page() {
   rm -rf "$out"
   mkdir -p "$out"
   echo "Lamppost and Abseil (Copyright The Abseil Authors) have the first licence. The other libraries follow." |
-    cat - LICENSE /usr/share/doc/{nlohmann-json3-dev,libxxhash-dev,emscripten}/copyright >"$out/LICENSES.txt" || complain "some licences are missing"
+    cat - LICENSE /usr/share/doc/{nlohmann-json3-dev,libxxhash-dev}/copyright \
+      "${EMSCRIPTEN%/bin/*}/lib/emscripten-$EMSCRIPTEN_VERSION"/{LICENSE,system/lib/libc/musl/COPYRIGHT,system/lib/libcxx/LICENSE.TXT} \
+      >"$out/LICENSES.txt" || complain "some licences are missing"
   zopfli "$work/core.wasm"
-  NODE_PATH=$work esbuild playground/main.js --bundle --minify --charset=utf8 --loader:.txt=text --loader:.gz=binary --log-level=warning --outfile="$out/playground.js"
+  NODE_PATH=$work "$ESBUILD" playground/main.js --bundle --minify --charset=utf8 --loader:.txt=text --loader:.gz=binary --log-level=warning --outfile="$out/playground.js"
   cat clients/console/console.css clients/diagram/{drawing,marks}.css playground/playground.css |
-    esbuild --loader=css --minify --charset=utf8 --log-level=warning >"$out/playground.css"
+    "$ESBUILD" --loader=css --minify --charset=utf8 --log-level=warning >"$out/playground.css"
   sed -e '/<!--files-->/r playground/head.html' -e '/<!--files-->/,/main\.js/d' -e '/<!--controls-->/r clients/diagram/controls.html' \
     -e '/<!--panel-->/r clients/diagram/panel.html' clients/console/index.html >"$out/index.html"
 }
 
+[ -e "$cache/include/xxhash.h" ] || fetch_abseil
+compile_core
+[ "$mode" = build ] || exit 0
 [ -f "$cache/abseil.a" ] || build_abseil
-build_core
+link_core
 build_page
 echo "Open file://$out/index.html"

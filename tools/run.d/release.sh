@@ -8,7 +8,7 @@
 # libraries, and SHA256SUMS. If a test fails, or is skipped although tests/allowed_skips.txt does not list it, there is
 # no dist/release.
 # The version is that of the file VERSION, and the programs are for the architecture of this machine. Needs Debian or
-# Ubuntu, root, micromamba and Node.js 20 or later. Publishes nothing, and creates no tag.
+# Ubuntu, root, micromamba, Go 1.27 and Node.js 26. Publishes nothing, and creates no tag.
 export LAMPPOST_LIBRARIES=current
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -75,6 +75,7 @@ forbid_skips
 find_helm || die "cannot pack the chart without Helm: $WHY_NO_HELM"
 need_build_tools
 need_packages test extended demo release package image playground
+need_python
 need_test_tools "$scope"
 [ ! -s "$STEP_OUTCOMES" ] || end_after_a_failure # A tool is missing.
 umask 022

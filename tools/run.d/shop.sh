@@ -97,7 +97,8 @@ kill_all() {
   for name in "${!PID[@]}"; do end "$name" KILL; done
 }
 
-need_packages demo shop
+need_packages demo
+need_python
 bash "$LAMPPOST_TOP/tools/run.d/build.sh" >/dev/null </dev/null
 find_redis_python || die "cannot install the libraries of the shop: $WHY_NO_REDIS_PYTHON"
 rm -rf "$OUT"

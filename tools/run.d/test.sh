@@ -9,7 +9,7 @@
 #   2. the checks of ./run lint
 #   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and failovers
 #      of a pair, whose histories Porcupine checks
-#   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo
+#   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo; ./run playground --check
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
 #      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
 # --all also adds, for releases and large changes (about seven hours in all on 2 cores; needs Debian's libraries):
@@ -41,7 +41,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/fuzz_targets.sh"
 
 programs=(//clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc)
 scope=${1:-}
-packages=(lint extended fuzz)
+packages=(lint extended fuzz playground)
 case $scope in
   '')
     tests="the short tests: about 5 minutes on 2 cores, and 5 more if the programs are not built yet"
@@ -52,8 +52,8 @@ case $scope in
     ;;
   --all)
     tests="lint, all tests and demo: about seven hours on 2 cores"
-    [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
-    packages+=(playground package image release containers docker)
+    [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries, which need GCC $GCC_VERSION on the PATH. Use --extended for the current ones."
+    packages+=(package image release containers docker)
     shift
     ;;
 esac
@@ -62,6 +62,7 @@ no_options "$0" "$@"
 # Also builds the fuzzer and the long tests, which are manual targets.
 build_with_clang() {
   local targets
+  need_command "$CLANG"
   mapfile -t targets < <(run_bazel query "kind('^cc_(binary|test) ', set($(all_targets)))")
   [ ${#targets[@]} -gt 0 ] || die "Bazel cannot list the programs and tests"
   run_bazel_with_clang build --config=clang --keep_going "${targets[@]}"
@@ -96,9 +97,10 @@ client_example() {
 # Builds the generated clients of docs/reference/clients.md, and leads them through the faults of a pair.
 generated_clients() {
   local bin
+  has_go && has_java && has_node || return
   if ! (cd "$(mktemp -d)" && timeout 180 bash -c 'go mod init x && go get google.golang.org/grpc@v1.86.0 &&
     mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.86.0 && npm view @grpc/grpc-js version' >/dev/null 2>&1); then
-    echo "Go 1.26, Maven or npm is not installed, or a registry cannot be reached"
+    echo "the registry of Go, Maven or npm cannot be reached, or lacks gRPC"
     return 77
   fi
   if ! unshare --net --map-root-user true 2>/dev/null; then
@@ -148,6 +150,7 @@ say "$tests"
 # These packages can bring a newer C library, after which everything would be compiled again.
 [ -z "$scope" ] || need_packages "${packages[@]}"
 need_build_tools
+need_python
 # The processors compile a first part during the downloads and lint. If that fails, the tests report it. The rest is
 # compiled later, while tests wait.
 run_bazel build --config=opt --curses=no --show_progress_rate_limit=30 "${programs[@]}" //services/kv/core/... &
@@ -164,6 +167,7 @@ if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'
   step demo ./run demo
 fi
+[ "$scope" != --extended ] || step "sources of the playground" ./run playground --check
 if [ "$scope" = --all ]; then
   step "soak of clusters" ./run soak --shape cluster --first 901 --seeds 1000
   step "soak of pairs" ./run soak --shape pair --seeds 10000

@@ -18,6 +18,7 @@ fi
 
 [ -f "$1" ] || die "cannot find the old package $1: give its path from $LAMPPOST_TOP, or an absolute one"
 need_packages upgrade
+need_python
 find_grpc_python || die "cannot run the Python client without grpcio: $WHY_NO_GRPC_PYTHON"
 LAMPPOST_PACKAGE=${PACKAGE:-$(./run package | sed -n '/\.tar\.gz$/p')}
 export LAMPPOST_PACKAGE LAMPPOST_OLD_PACKAGE=$1 PYTHONPATH=clients/python

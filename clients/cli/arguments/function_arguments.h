@@ -45,7 +45,7 @@ struct FunctionArguments {
 
   int64_t wait_ms = 0;  // For outcome.
 
-  std::string state;  // For calls: as from CallStateName, or empty.
+  std::string state;  // For calls: as from EnumWord, or empty.
   int limit = 20;     // For calls.
 
   FaultAction fault_action = FaultAction::kList;

@@ -256,7 +256,6 @@ class Lock:
         while self.held and self._remaining_s(ttls) > 0:
             if self._claim.connection.is_closed:
                 self._lose("its client was closed")
-            # Before Python 3.11, the timeout of an Event follows the wall clock.
             time.sleep(max(0.0, min(self._remaining_s(ttls), _CLOCK_CHECK_INTERVAL_S)))
         return self.held
 

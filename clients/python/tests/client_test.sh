@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. The tests mostly wait, so they run at the same time.
+# Tests the wheel with $GRPC_PYTHON, a Python with grpcio and setuptools. The tests mostly wait, so they run together.
 #
-# usage: client_test.sh WHEEL TEST…
-# TEST is the name of a module in this folder. With the prefix "oldest:", it runs with $OLDEST_GRPC_PYTHON.
+# usage: client_test.sh TEST…
+# TEST is the name of a module in this folder.
 set -euo pipefail
 if [ -z "${GRPC_PYTHON:-}" ]; then
   echo 'SKIPPED all cases: $GRPC_PYTHON is not set; ./run test --extended installs grpcio'
   exit 0
 fi
-"$GRPC_PYTHON" -m zipfile -e "$1" "$TEST_TMPDIR/package"
-shift
+wheel=$(clients/python/build_wheel.sh "$GRPC_PYTHON" "$TEST_TMPDIR")
+"$GRPC_PYTHON" -m zipfile -e "$wheel" "$TEST_TMPDIR/package"
 export PYTHONPATH=$TEST_TMPDIR/package:$PWD PYTHONDONTWRITEBYTECODE=1
 
 own_mounts=(unshare --map-root-user --mount env HAS_OWN_MOUNTS=1)
@@ -21,15 +21,7 @@ start() {
   ("${own_mounts[@]}" "$@" >"$TEST_TMPDIR/${#pids[@]}.log" 2>&1) &
   pids+=($!)
 }
-for test in "$@"; do
-  if [[ $test != oldest:* ]]; then
-    start "$GRPC_PYTHON" "clients/python/tests/$test.py" -v
-  elif [ -n "${OLDEST_GRPC_PYTHON:-}" ]; then
-    start "$OLDEST_GRPC_PYTHON" "clients/python/tests/${test#oldest:}.py" -v
-  else
-    echo "SKIPPED ${test#oldest:} with the oldest grpcio: \$OLDEST_GRPC_PYTHON is not set"
-  fi
-done
+for test in "$@"; do start "$GRPC_PYTHON" "clients/python/tests/$test.py" -v; done
 failed=()
 for i in "${!pids[@]}"; do
   if wait "${pids[i]}"; then cat "$TEST_TMPDIR/$i.log"; else failed+=("$TEST_TMPDIR/$i.log"); fi

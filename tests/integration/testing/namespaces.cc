@@ -3,6 +3,7 @@
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/statvfs.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -25,22 +26,33 @@ bool WriteWord(const char* path, const std::string& word) {
   return static_cast<bool>(file.flush());
 }
 
+bool MakeMountsPrivate() {
+  return mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0;
+}
+
+bool EnterAsOwnRoot(int namespaces) {
+  const std::string user = absl::StrCat("0 ", geteuid(), " 1");
+  const std::string group = absl::StrCat("0 ", getegid(), " 1");
+  return unshare(CLONE_NEWUSER | namespaces) == 0 && WriteWord("/proc/self/setgroups", "deny") &&
+         WriteWord("/proc/self/uid_map", user) && WriteWord("/proc/self/gid_map", group);
+}
+
+// AppArmor can permit a user namespace, but deny all rights in it. There is no way back, so a child tries
+// first.
+bool CanEnterAsOwnRoot(int namespaces) {
+  const pid_t child = fork();
+  if (child == 0) _exit(EnterAsOwnRoot(namespaces) && MakeMountsPrivate() ? 0 : 1);
+  int status = 0;
+  return child > 0 && waitpid(child, &status, 0) == child && status == 0;
+}
+
 }  // namespace
 
 absl::Status EnterPrivateNamespaces(Private what) {
   const int namespaces = what == Private::kMounts ? CLONE_NEWNS : CLONE_NEWNS | CLONE_NEWNET;
-  if (unshare(namespaces) != 0) {
-    const std::string user = absl::StrCat("0 ", geteuid(), " 1");
-    const std::string group = absl::StrCat("0 ", getegid(), " 1");
-    if (unshare(CLONE_NEWUSER | namespaces) != 0) return LastError("cannot create namespaces (run as root)");
-    if (!WriteWord("/proc/self/setgroups", "deny") || !WriteWord("/proc/self/uid_map", user) ||
-        !WriteWord("/proc/self/gid_map", group)) {
-      return absl::FailedPreconditionError("cannot map the user into a user namespace (run as root)");
-    }
-  }
-  if (mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0)
-    return LastError("cannot make the mounts private");
-  return absl::OkStatus();
+  if (unshare(namespaces) != 0 && !(CanEnterAsOwnRoot(namespaces) && EnterAsOwnRoot(namespaces)))
+    return absl::FailedPreconditionError("cannot create namespaces (run as root)");
+  return MakeMountsPrivate() ? absl::OkStatus() : LastError("cannot make the mounts private");
 }
 
 absl::Status MountSmallDisk(const std::string& directory, uint64_t bytes) {

@@ -2,7 +2,10 @@
 # Sourced after common.sh. Needs root, and the packages of the group "image".
 # shellcheck shell=bash
 
-BASE_IMAGE=$(awk '$1 == "FROM" { print $2; exit }' "$LAMPPOST_TOP/Dockerfile")
+BASE_IMAGE=$(awk '$1 == "FROM" { image = $2 } END { print image }' "$LAMPPOST_TOP/Dockerfile")
+# Only ./run docker reads this variable.
+# shellcheck disable=SC2034
+MICROMAMBA_IMAGE=$(awk '$1 == "FROM" && $4 == "micromamba" { print $2 }' "$LAMPPOST_TOP/Dockerfile")
 
 # create_base_image FILE [MMDEBSTRAP_OPTION…]: writes the root directory as a tar archive.
 create_base_image() {

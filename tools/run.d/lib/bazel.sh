@@ -4,12 +4,13 @@
 source "$LAMPPOST_TOP/tools/run.d/lib/libraries.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/build_cache.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/memory.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/python.sh"
 
 read -r -a _bazel_startup <<<"${LAMPPOST_BAZEL_STARTUP:-}"
 _bazel_quiet=(--ui_event_filters=-info --show_result=0)
 [ -t 2 ] || _bazel_quiet+=(--show_progress_rate_limit=30 --color=no --curses=no)
 
-# Bazel detects the compiler only once for each output base, so every other compiler than Debian's GCC gets its own.
+# Bazel detects the compiler only once for each output base, so every other compiler than the system's GCC gets its own.
 # _output_base NAME
 _output_base() {
   echo "${XDG_CACHE_HOME:-$HOME/.cache}/bazel/lamppost-$1-$(sha256sum <<<"$LAMPPOST_TOP" | cut -c 1-8)"
@@ -36,12 +37,18 @@ _bazel_server_runs || at_exit _stop_bazel
 # keep_bazel_server: leaves the server running, so that the next command starts faster.
 keep_bazel_server() { _stop_bazel() { :; }; }
 
+_test_path() { echo "--test_env=PATH=$PYTHON_BIN:${LAMPPOST_PROGRAMS:+$LAMPPOST_PROGRAMS:}/usr/local/bin:/usr/bin:/bin"; }
+
 # Gives a plain `bazel` the same options. Otherwise it would build everything again, or run out of memory.
 _share_options() {
   local file=$LAMPPOST_CACHE/toolchain.bazelrc
   [ "$LAMPPOST_LIBRARIES" = debian ] || return 0
   mkdir -p "$LAMPPOST_CACHE"
-  printf 'build %q\n' "${_bazel_options[@]}" >"$file.$$"
+  link_system_python || true # A build needs no Python.
+  {
+    printf 'build %q\n' "${_bazel_options[@]}" "$(_test_path)"
+    printf '%s %q\n' build "--repo_env=CC=$GCC" query "--repo_env=CC=$GCC"
+  } >"$file.$$"
   mv "$file.$$" "$file"
 }
 
@@ -60,15 +67,13 @@ run_bazel() {
   local command=$1
   shift
   case $command in
-    build | test | run | aquery | info) set -- "${_bazel_quiet[@]}" "${_bazel_options[@]}" "$@" ;;
+    build | test | run | aquery | info) set -- "${_bazel_quiet[@]}" "${_bazel_options[@]}" "$(_test_path)" "$@" ;;
     query) set -- --noshow_progress "$@" ;;
   esac
-  if [ "$command" = test ] && [ -n "${LAMPPOST_PROGRAMS:-}" ]; then
-    set -- "--test_env=PATH=$LAMPPOST_PROGRAMS:/usr/local/bin:/usr/bin:/bin" "$@"
-  fi
-  if [ "$LAMPPOST_LIBRARIES" = current ] && [ "$command" != shutdown ]; then
-    # Bazel finds the compiler and pkg-config on this PATH.
-    set -- "--repo_env=PATH=$LAMPPOST_PREFIX/bin:/usr/bin:/bin" "--repo_env=CC=$LAMPPOST_PREFIX/bin/gcc" "$@"
+  if [ "$command" != shutdown ]; then
+    set -- "--repo_env=CC=$GCC" "$@"
+    # Bazel finds the linker and pkg-config on this PATH.
+    [ "$LAMPPOST_LIBRARIES" = debian ] || set -- "--repo_env=PATH=$LAMPPOST_PREFIX/bin:/usr/bin:/bin" "$@"
   fi
   "${_bazel[@]}" "${_bazel_startup[@]}" "$command" "$@"
 }
@@ -86,9 +91,14 @@ all_targets() {
 
 # run_bazel_with_clang COMMAND ARG…: for --config=clang and fuzz, which need Debian's libraries. Uses no server.
 run_bazel_with_clang() {
-  [ "$LAMPPOST_LIBRARIES" = debian ] || die "the build with clang needs the libraries of Debian or Ubuntu"
+  [ "$LAMPPOST_LIBRARIES" = debian ] ||
+    die "the build with clang needs GCC $GCC_VERSION on the PATH, and the libraries of Debian or Ubuntu"
+  command -v "$CLANG" >/dev/null || die "the build with clang needs $CLANG on the PATH"
+  local library
+  library=$(clang_option_for "$GCC")
   local _bazel_startup=("${_bazel_startup[@]}" --batch "--output_base=$(_output_base clang)")
   local _bazel_options=("${_bazel_options[@]}" --symlink_prefix=.cache/bazel-clang/
-    "--action_env=LAMPPOST_CLANG=$(clang --version | head -n 1)")
+    "--repo_env=BAZEL_CXXOPTS=$library" "--linkopt=$library"
+    "--action_env=LAMPPOST_CLANG=$("$CLANG" --version | head -n 1)")
   run_bazel "$@"
 }

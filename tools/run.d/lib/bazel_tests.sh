@@ -13,11 +13,11 @@ _need_tool() {
 # need_test_tools SCOPE: provides the tools of the Bazel tests. SCOPE is empty, --extended or --all.
 need_test_tools() {
   local tool tools=()
-  need_grpcurl || note_outcome failed grpcurl "$WHY_NO_GRPCURL"
-  [ -z "$1" ] || tools+=(buf redis_server grpc_python redis_python redis_node luajit porcupine)
+  find_grpcurl || note_outcome failed grpcurl "$WHY_NO_GRPCURL"
+  [ -z "$1" ] || tools+=(buf redis_server grpc_python redis_python redis_node luajit porcupine clang_format ruff mypy eslint)
   if [ "$1" = --all ]; then
     need_packages all chaos
-    tools+=(oldest_grpc_python redis_8 valkey redis_go redis_java)
+    tools+=(redis_8 valkey redis_go redis_java)
   fi
   for tool in "${tools[@]}"; do _need_tool "$tool"; done
 }

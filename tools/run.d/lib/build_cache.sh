@@ -13,7 +13,7 @@ _toolchain_versions() {
     return 0
   fi
   mapfile -t packages < <(_packages_of libraries | cut -d ' ' -f 1 | grep -vx ca-certificates)
-  "${CC:-gcc}" --version
+  "$GCC" --version
   # dpkg-query fails if a pattern matches nothing. It also lists packages that are not installed, without a version.
   { dpkg-query --show "${packages[@]}" binutils libc6-dev 'libstdc++-*-dev' 'libboost1*-dev' 2>/dev/null || true; } |
     awk 'NF > 1'

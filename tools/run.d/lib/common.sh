@@ -93,9 +93,12 @@ as_root() {
   fi
 }
 
+# project_git ARG…: runs git, also in a checkout that belongs to another user.
+project_git() { git -c safe.directory="$LAMPPOST_TOP" -C "$LAMPPOST_TOP" "$@"; }
+
 # project_files PATHSPEC…: prints the tracked files and the new files that git does not ignore, separated by NUL.
 project_files() {
-  git -c safe.directory="$LAMPPOST_TOP" -C "$LAMPPOST_TOP" ls-files -z --cached --others --exclude-standard -- "$@" |
+  project_git ls-files -z --cached --others --exclude-standard -- "$@" |
     while IFS= read -r -d '' file; do
       # git also lists deleted files until the deletion is committed.
       [ ! -f "$LAMPPOST_TOP/$file" ] || printf '%s\0' "$file"

@@ -25,7 +25,7 @@ cpp_example() {
   mkdir "$work/bin" "$work/again"
   ln -s "$LAMPPOST_TOP" "$work/lamppost"
   # shellcheck disable=SC2154 # bazel.sh sets the variables.
-  options=("${_bazel_quiet[@]}" "${_bazel_options[@]}" --symlink_prefix=bazel-)
+  options=("${_bazel_quiet[@]}" "${_bazel_options[@]}" --symlink_prefix=bazel- "--repo_env=CC=$GCC")
   if [ "$LAMPPOST_LIBRARIES" = current ]; then # As third_party/README.md says.
     path=$LAMPPOST_PREFIX/bin:$path
     options+=(--copt=-DNDEBUG)

@@ -48,11 +48,9 @@ _apt() {
   done
 }
 
-# Updates the package lists once per script, and only if a package is missing.
-_apt_updated=no
-_apt_install() {
-  [ "$_apt_updated" = yes ] || _apt update
-  _apt install --no-install-recommends "$@"
+# _offered PACKAGE…: prints the packages that the system's repositories have. Ubuntu lacks firefox-esr, for example.
+_offered() {
+  LC_ALL=C apt-cache policy -- "$@" | awk '/^[^ ]/ { sub(/:.*/, ""); name = $0 } $1 == "Candidate:" && $2 != "(none)" { print name }'
 }
 
 # Some packages are installed only for a tool, so their service must not start. It is masked before the
@@ -64,10 +62,19 @@ _mask_service_of() {
   esac
 }
 
-# need_packages GROUP…: lists and installs the missing packages of the groups. If it cannot install them, it only lists
-# them and succeeds, because the tools and libraries may come from another source.
+# _apt_or_die ARG…
+_apt_or_die() {
+  local output
+  output=$(_apt "$@" 2>&1) && return 0
+  tail -n 40 <<<"$output" >&2
+  die "the packages could not be installed (the last lines of the log are above)"
+}
+
+# need_packages GROUP…: lists and installs the missing packages of the groups. If it cannot install a package, it says
+# so and succeeds, because the tools and libraries may come from another source, and tests without a tool are skipped.
+_apt_updated=no
 need_packages() {
-  local missing=() package command reason log
+  local missing=() offered=() package command reason
   while read -r package command reason; do
     _is_there "$package" "$command" && continue
     [ ${#missing[@]} -gt 0 ] || say "missing Debian packages:"
@@ -82,12 +89,13 @@ need_packages() {
   fi
 
   say "installing them"
-  for package in "${missing[@]}"; do _mask_service_of "$package"; done
-  log=$(mktemp)
-  at_exit rm -f "$log"
-  if ! _apt_install "${missing[@]}" >"$log" 2>&1; then
-    tail -n 40 "$log" >&2
-    die "the packages could not be installed (the last lines of the log are above)"
-  fi
+  [ "$_apt_updated" = yes ] || _apt_or_die update
   _apt_updated=yes
+  mapfile -t offered < <(_offered "${missing[@]}")
+  for package in "${missing[@]}"; do
+    [[ " ${offered[*]} " == *" $package "* ]] || complain "This system has no package $package. ./run continues without it."
+  done
+  [ ${#offered[@]} -gt 0 ] || return 0
+  for package in "${offered[@]}"; do _mask_service_of "$package"; done
+  _apt_or_die install --no-install-recommends "${offered[@]}"
 }

@@ -1,23 +1,36 @@
-# Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
-# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Docker Compose, Helm,
-# Kubernetes, CoreDNS, LuaJIT, Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and
-# frameworks of tests/redis/apps, the checker in tests/support/porcupine, and the etcd of the benchmark. The user's
-# configuration determines the registries. Container runtimes come from the packages of Debian 13.
+# Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint, clang-format, mypy and ruff
+# from PyPI, ESLint and esbuild from npm, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and
+# actionlint, Docker Compose, Emscripten, Helm, Kubernetes, CoreDNS, LuaJIT, Redis 8 and Valkey from conda-forge; also
+# Pythons with the libraries of the tests, the Redis clients and frameworks of tests/redis/apps, the checker in
+# tests/support/porcupine, and the etcd of the benchmark. The user's configuration determines the registries. Container
+# runtimes come from the packages of Debian 13. The tools from PyPI require need_python.
 # Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
 # tool is available, and otherwise 77, the exit status of a skipped step.
 # shellcheck shell=bash
+source "$LAMPPOST_TOP/tools/run.d/lib/python.sh"
+
+# The oldest releases of the system's toolchains that the tests accept.
+GO_VERSION=1.27
+JAVA_VERSION=25
+NODE_VERSION=26
 
 BUF_VERSION=1.75.0
-# Releases that Debian's Go 1.19 compiles.
-BUILDIFIER_VERSION=v0.0.0-20250130132114-635c1223b1e6
-GRPCURL_VERSION=v1.8.9
+BUILDIFIER_VERSION=v1.0.0-rc.1
+GRPCURL_VERSION=v1.9.4
 CONDA_GRPCURL_VERSION=1.9.3
-GO_VERSION=1.26.8 # For the programs that need a later Go than the system's.
-CFN_LINT_VERSION=1.58.0
-CLANG_FORMAT_VERSION=14.0.6
-GRPC_PYTHON_VERSION=1.86.0
+CFN_LINT_VERSION=1.65.0
+CLANG_FORMAT_VERSION=23.1.8
+GRPC_PYTHON_VERSION=1.86.1
+SETUPTOOLS_VERSION=84.2.1
+PYYAML_VERSION=6.0.5
+RUFF_VERSION=0.17.9
+MYPY_VERSION=2.5.0
+MYPY_STUBS=(types-grpcio==1.86.1.20261226 types-grpcio-status==1.0.0.20260408 types-protobuf==7.37.0.20261227)
+ESLINT_PACKAGES=(eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0)
+ESBUILD_VERSION=0.28.2
+EMSCRIPTEN_VERSION=4.0.9
 ACTIONLINT_VERSION=1.7.12
 BUILDX_VERSION=0.34.1
 COMPOSE_VERSION=5.5.1
@@ -29,9 +42,11 @@ REDIS_8_VERSION=8.8.0
 VALKEY_VERSION=9.1.0
 KVROCKS_VERSION=2.14.0
 
-export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='' OLDEST_GRPC_PYTHON=''
+export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON=''
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
-export WHY_NO_OLDEST_GRPC_PYTHON=''
+export RUFF='' MYPY='' ESLINT='' WHY_NO_RUFF='' WHY_NO_MYPY='' WHY_NO_ESLINT=''
+export EMSCRIPTEN='' ESBUILD='' WHY_NO_EMSCRIPTEN='' WHY_NO_ESBUILD=''
+export WHEEL_PYTHON='' YAML_PYTHON='' WHY_NO_WHEEL_PYTHON='' WHY_NO_YAML_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
 export REDIS_JAVA='' WHY_NO_REDIS_JAVA=''
 export KVROCKS='' CURRENT_ETCD='' WHY_NO_KVROCKS='' WHY_NO_CURRENT_ETCD=''
@@ -48,9 +63,22 @@ export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBELET='' WHY_NO_KUBECTL='' W
 _probe_seconds=60
 _install_seconds=600
 # The tools compile in less than half the time without optimization and debug information. The patterns spare Go's
-# standard library, which may be compiled already.
+# standard library, which all tools share.
 _quick_go=(-gcflags={github.com,google.golang.org}'/...=-N -l -dwarf=false' '-ldflags=-s -w')
 _redis_apps=$LAMPPOST_TOP/tests/redis/apps
+
+# _is_recent NAME OLDEST COMMAND ARG…: succeeds if the first number in the command's output is at least the version
+# OLDEST. Otherwise prints the reason.
+_is_recent() {
+  local found
+  found=$("${@:3}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | sed -n 1p) || true
+  [ -n "$found" ] && printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet && return 0
+  echo "$1 $2 or later is not on the PATH${found:+, which has $1 $found}"
+  return 77
+}
+has_go() { _is_recent Go "$GO_VERSION" env GOTOOLCHAIN=local go version; }
+has_java() { _is_recent JDK "$JAVA_VERSION" javac -version && _is_recent Maven 3.10 mvn --version; }
+has_node() { _is_recent Node.js "$NODE_VERSION" node --version && _is_recent npm 11 npm --version; }
 
 # _go WORK SECONDS ARG…: runs go in the directory WORK, which also takes all modules. The tools share their
 # objects, so that the standard library is compiled only once.
@@ -67,15 +95,12 @@ _go_tool() {
     echo "$path"
     return 0
   fi
-  if ! command -v go >/dev/null; then
-    echo "Go is not installed"
-    return 77
-  fi
+  has_go || return
   mkdir -p "${path%/*}"
   # A temporary directory for the modules, which only this build needs.
   work=$(mktemp -d "$LAMPPOST_CACHE/go.XXXXXX")
   if ! _go "$work" "$_probe_seconds" list -m "$module@$version" >/dev/null 2>&1; then
-    echo "Go's module proxy cannot be reached"
+    echo "Go's module proxy cannot be reached, or lacks $name $version"
     status=77
   else
     say "building $name $version from Go's module proxy into .cache/"
@@ -95,31 +120,60 @@ _go_tool() {
 # _pypi_tool PACKAGE VERSION [COMMAND [PIP_ARG…]]: prints the path of the command, which normally has the package's name,
 # or the reason why it is not available.
 _pypi_tool() {
-  local package=$1 version=$2 command=${3:-$1} dir=$LAMPPOST_CACHE/pypi/$1-$2
-  if [ -e "$dir/installed" ] && [ "$(<"$dir/installed")" = "${*:4}" ] &&
+  local package=$1 version=$2 command=${3:-$1} dir=$LAMPPOST_CACHE/pypi/$1-$2 contents
+  local pip=("$dir/bin/pip" --quiet --disable-pip-version-check --retries 1)
+  contents="$(python3 --version) ${*:4}"
+  if [ -e "$dir/installed" ] && [ "$(<"$dir/installed")" = "$contents" ] &&
     "$dir/bin/$command" --version >/dev/null 2>&1; then
     echo "$dir/bin/$command"
     return 0
   fi
   rm -rf "$dir"
-  if ! python3 -m venv "$dir" >/dev/null 2>&1; then
-    echo "Python's venv module is not installed"
-    return 77
-  fi
-  if ! timeout "$_install_seconds" "$dir/bin/pip" -q --retries 1 --timeout 15 download --no-deps -d "$dir/probe" "$package==$version" >/dev/null 2>&1; then
-    rm -rf "$dir"
-    echo "PyPI cannot be reached"
-    return 77
-  fi
   say "installing $package $version from PyPI into .cache/"
-  # Python compiles the modules that are used. Compiling all of them would take longer than the installation.
-  if ! timeout "$_install_seconds" "$dir/bin/pip" -q install --no-compile --disable-pip-version-check "$package==$version" "${@:4}" >&2; then
-    rm -rf "$dir"
-    echo "PyPI answers, but $package $version could not be installed"
+  if ! python3 -m venv "$dir" >&2; then
+    echo "Python cannot create a virtual environment"
     return 77
   fi
-  echo "${*:4}" >"$dir/installed"
+  # Python compiles the modules that are used. Compiling all of them would take longer than the installation.
+  if ! timeout "$_install_seconds" "${pip[@]}" install --no-compile "$package==$version" "${@:4}" >&2; then
+    # pip reports an unreachable registry as a missing version, so this asks for a package that always exists.
+    if timeout "$_probe_seconds" "${pip[@]}" --timeout 15 index versions pip >/dev/null 2>&1; then
+      echo "PyPI answers, but $package $version could not be installed for $(python3 --version)"
+    else
+      echo "PyPI cannot be reached"
+    fi
+    rm -rf "$dir"
+    return 77
+  fi
+  echo "$contents" >"$dir/installed"
   echo "$dir/bin/$command"
+}
+
+# _npm_install DIRECTORY WHAT [PACKAGE…]: installs the packages, or those of DIRECTORY/package.json, unless they are
+# there. Prints the reason if they are not available.
+_npm_install() {
+  local dir=$1 what=$2
+  has_node || return
+  [ ! -e "$dir/installed" ] || return 0
+  if ! timeout "$_probe_seconds" npm view --fetch-retries=1 --prefer-online npm version >/dev/null 2>&1; then
+    echo "the npm registry cannot be reached"
+    return 77
+  fi
+  say "installing $what from the npm registry into .cache/"
+  mkdir -p "$dir"
+  if ! timeout "$_install_seconds" npm install --prefix "$dir" --ignore-scripts --no-audit --no-fund --loglevel=error \
+    "${@:3}" >&2; then
+    echo "the npm registry answers, but $what could not be installed"
+    return 77
+  fi
+  touch "$dir/installed"
+}
+
+# _npm_tool COMMAND PACKAGE@VERSION…: prints the path of the command, or the reason why it is not available.
+_npm_tool() {
+  local dir
+  dir=$LAMPPOST_CACHE/npm/$1-$(cksum <<<"$*" | cut -d ' ' -f 1)
+  _npm_install "$dir" "$@" && echo "$dir/node_modules/.bin/$1"
 }
 
 # _conda_tool PACKAGE VERSION [COMMAND]: prints the path of the command, which normally has the package's name, or the
@@ -177,12 +231,12 @@ _debian_tool() {
 
 # Building grpcurl takes 45 seconds of processor time, so a finished program is preferable.
 _grpcurl() {
-  local path
-  if path=$(_conda_tool grpcurl "$CONDA_GRPCURL_VERSION"); then
-    echo "$path"
-  else
-    _go_tool github.com/fullstorydev/grpcurl cmd/grpcurl "$GRPCURL_VERSION"
-  fi
+  local path why
+  path=$(_conda_tool grpcurl "$CONDA_GRPCURL_VERSION") && echo "$path" && return 0
+  why=$path
+  path=$(_go_tool github.com/fullstorydev/grpcurl cmd/grpcurl "$GRPCURL_VERSION") && echo "$path" && return 0
+  echo "$why, and $path"
+  return 77
 }
 
 # Prints the path of a link to Node.js that has the packages of tests/redis/apps/package.json in node_modules beside it,
@@ -190,24 +244,8 @@ _grpcurl() {
 _redis_node() {
   local dir
   dir=$LAMPPOST_CACHE/npm/redis-apps-$(cksum <"$_redis_apps/package.json" | cut -d ' ' -f 1)
-  if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
-    echo "Node.js 20 or later with npm is not installed"
-    return 77
-  fi
-  if [ ! -x "$dir/node" ]; then
-    if ! timeout "$_probe_seconds" npm view --fetch-retries=1 --prefer-online connect-redis version >/dev/null 2>&1; then
-      echo "the npm registry cannot be reached"
-      return 77
-    fi
-    say "installing Express and the Redis clients from the npm registry into .cache/"
-    rm -rf "$dir"
-    mkdir -p "$dir"
-    cp "$_redis_apps/package.json" "$dir"
-    if ! (cd "$dir" && timeout "$_install_seconds" npm install --ignore-scripts --no-audit --loglevel=error >&2); then
-      echo "the npm registry answers, but tests/redis/apps/package.json could not be installed"
-      return 77
-    fi
-  fi
+  install -D -m 644 -t "$dir" "$_redis_apps/package.json"
+  _npm_install "$dir" "Express and the Redis clients" || return
   ln -sf "$(node -p process.execPath)" "$dir/node"
   echo "$dir/node"
 }
@@ -217,10 +255,7 @@ _redis_node() {
 _redis_java() {
   local dir
   dir=$LAMPPOST_CACHE/maven/redis-apps-$(cksum <"$_redis_apps/pom.xml" | cut -d ' ' -f 1)
-  if ! command -v mvn >/dev/null || ! command -v javac >/dev/null; then
-    echo "a JDK with Maven is not installed"
-    return 77
-  fi
+  has_java || return
   if [ ! -x "$dir/java" ]; then
     say "installing Lettuce, Jedis and Redisson from Maven Central into .cache/"
     mkdir -p "$dir"
@@ -234,43 +269,21 @@ _redis_java() {
   echo "$dir/java"
 }
 
-# _download_go WORK: downloads Go $GO_VERSION into the directory WORK, and prints its root. Go is a module, too, so any
-# older Go can fetch and verify it.
-_download_go() {
-  local module root
-  module=golang.org/toolchain@v0.0.1-go$GO_VERSION.$(go env GOHOSTOS)-$(go env GOHOSTARCH)
-  root=$1/path/pkg/mod/$module
-  say "downloading Go $GO_VERSION from Go's module proxy"
-  mkdir "$1/path"
-  # Outside the program's module, whose go.mod an older Go may reject.
-  (cd / && timeout "$_install_seconds" env GOMODCACHE="$1/path/pkg/mod" go mod download "$module" >/dev/null 2>&1) &&
-    chmod -R +x "$root/bin" "$root/pkg/tool" && echo "$root"
-}
-
 # _go_program NAME FOLDER GO_ARG…: prints the path of the program that go builds from a folder of this project, or the
 # reason why it is not available. Bazel cannot compile it, because its actions have no network.
 _go_program() {
-  local name=$1 folder=$2 path work needed found root status=0
+  local name=$1 folder=$2 path work status=0
   path=$LAMPPOST_CACHE/go/$name-$(cat "$LAMPPOST_TOP/$folder"/* | cksum | cut -d ' ' -f 1)
   if [ -x "$path" ]; then
     echo "$path"
     return 0
   fi
-  if ! command -v go >/dev/null; then
-    echo "Go is not installed"
-    return 77
-  fi
+  has_go || return
   mkdir -p "${path%/*}"
   work=$(mktemp -d "$LAMPPOST_CACHE/go.XXXXXX")
   cp "$LAMPPOST_TOP/$folder"/* "$work"
-  needed=$(sed -n 's/^go /go/p' "$work/go.mod")
-  found=$(_go "$work" "$_probe_seconds" env GOVERSION 2>/dev/null) || true
-  if ! printf '%s\n' "$needed" "$found" | sort --version-sort --check=quiet; then
-    root=$(_download_go "$work") || status=77
-    local -x GOROOT=$root PATH=${root:+$root/bin:}$PATH
-  fi
-  if [ "$status" != 0 ] || ! _go "$work" "$_install_seconds" mod download >/dev/null 2>&1; then
-    echo "Go's module proxy cannot be reached"
+  if ! _go "$work" "$_install_seconds" mod download >/dev/null 2>&1; then
+    echo "Go's module proxy cannot be reached, or lacks a module of $folder"
     status=77
   else
     say "building $folder into .cache/"
@@ -308,26 +321,21 @@ _find() {
 
 find_buf() { _find BUF _pypi_tool buf-bin "$BUF_VERSION" buf; }
 find_cfn_lint() { _find CFN_LINT _pypi_tool cfn-lint "$CFN_LINT_VERSION"; }
-find_clang_format() {
-  CLANG_FORMAT=${CLANG_FORMAT:-$(command -v clang-format-14 || true)}
-  _find CLANG_FORMAT _pypi_tool clang-format "$CLANG_FORMAT_VERSION"
+find_clang_format() { _find CLANG_FORMAT _pypi_tool clang-format "$CLANG_FORMAT_VERSION"; }
+find_ruff() { _find RUFF _pypi_tool ruff "$RUFF_VERSION"; }
+find_mypy() { _find MYPY _pypi_tool mypy "$MYPY_VERSION" mypy "${MYPY_STUBS[@]}"; }
+find_eslint() { _find ESLINT _npm_tool eslint "${ESLINT_PACKAGES[@]}"; }
+find_esbuild() { _find ESBUILD _npm_tool esbuild "esbuild@$ESBUILD_VERSION"; }
+find_emscripten() { _find EMSCRIPTEN _conda_tool emscripten "$EMSCRIPTEN_VERSION" em++; }
+find_grpc_python() {
+  _find GRPC_PYTHON _pypi_tool grpcio-status "$GRPC_PYTHON_VERSION" python "setuptools==$SETUPTOOLS_VERSION"
 }
-find_grpc_python() { _find GRPC_PYTHON _pypi_tool grpcio-status "$GRPC_PYTHON_VERSION" python; }
-# Has the lowest versions that the Python client allows.
-find_oldest_grpc_python() {
-  local pins
-  mapfile -t pins < <(grep ^dependencies "$LAMPPOST_TOP/clients/python/pyproject.toml" | grep -o '[a-z-]*>=[0-9.]*' | tr '>' =)
-  _find OLDEST_GRPC_PYTHON _pypi_tool grpcio "$(printf '%s\n' "${pins[@]}" | sed -n 's/^grpcio==//p')" python \
-    --only-binary :all: "${pins[@]}"
-}
+find_wheel_python() { _find WHEEL_PYTHON _pypi_tool setuptools "$SETUPTOOLS_VERSION" python; }
+find_yaml_python() { _find YAML_PYTHON _pypi_tool pyyaml "$PYYAML_VERSION" python; }
 find_buildifier() { _find BUILDIFIER _go_tool github.com/bazelbuild/buildtools buildifier "$BUILDIFIER_VERSION"; }
 find_grpcurl() {
   GRPCURL=${GRPCURL:-$(command -v grpcurl || true)}
   _find GRPCURL _grpcurl
-}
-# As find_grpcurl, but installs Go if nothing else can provide grpcurl.
-need_grpcurl() {
-  find_grpcurl || { need_packages grpcurl && find_grpcurl; }
 }
 find_redis_python() {
   local pins

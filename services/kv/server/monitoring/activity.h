@@ -21,7 +21,7 @@
 
 namespace lamppost::kv {
 
-// Sets the health of the peers and of the node, and disk_nearly_full, from the other fields.
+// Sets the health of the peers and of the node, and disk.nearly_full, from the other fields.
 void JudgeHealth(v1::StatusResponse* status);
 
 class ActivityLog {

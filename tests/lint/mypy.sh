@@ -1,0 +1,7 @@
+# mypy --strict accepts the new Python source. Tests need no type annotations.
+# shellcheck shell=bash
+need_tool mypy
+# Errors in the exempt modules that a new one imports are not reported. The client is a package of its own.
+new_files '*.py' '*.pyi' ':!tests/' ':!*/tests/*' ':!*_test.py' |
+  MYPYPATH=clients/python xargs -0 -r "$MYPY" --strict --follow-imports=silent --explicit-package-bases \
+    --config-file= --cache-dir="$LAMPPOST_CACHE/mypy" || exit 1
