@@ -39,14 +39,15 @@ keep_bazel_server() { _stop_bazel() { :; }; }
 
 _test_path() { echo "--test_env=PATH=$PYTHON_BIN:${LAMPPOST_PROGRAMS:+$LAMPPOST_PROGRAMS:}/usr/local/bin:/usr/bin:/bin"; }
 
-# Gives a plain `bazel` the same options. Otherwise it would build everything again, or run out of memory.
+# Gives a plain `bazel` the same options. Otherwise it would build everything again, or run out of memory. Every version
+# of Bazel must know these options, so that one that is too new gets as far as the message in MODULE.bazel.
 _share_options() {
   local file=$LAMPPOST_CACHE/toolchain.bazelrc
   [ "$LAMPPOST_LIBRARIES" = debian ] || return 0
   mkdir -p "$LAMPPOST_CACHE"
   link_system_python || true # A build needs no Python.
   {
-    printf 'build %q\n' "${_bazel_options[@]}" "$(_test_path)"
+    printf 'build %q\n' "${_bazel_options[@]/#--local_cpu_resources=/--jobs=}" "$(_test_path)"
     printf '%s %q\n' build "--repo_env=CC=$GCC" query "--repo_env=CC=$GCC"
   } >"$file.$$"
   mv "$file.$$" "$file"
