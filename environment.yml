@@ -37,4 +37,3 @@ dependencies:
   - pkg-config=0.29.2
   - patchelf=0.19.2
   - gtest=1.18.0
-  - gmock=1.18.0

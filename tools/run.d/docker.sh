@@ -23,11 +23,12 @@ skip() {
 
 # fill_conda_cache DIRECTORY: downloads what ./run package installs from conda-forge. The archives stay packed.
 fill_conda_cache() {
-  local download=(--yes --quiet --download-only --prefix "$LAMPPOST_WORK/unused")
+  local download=(--yes --download-only --prefix "$LAMPPOST_WORK/unused")
   say "downloading the packages from conda-forge that the Dockerfile installs"
   write_environment_file "$LAMPPOST_WORK/environment.yml"
-  CONDA_PKGS_DIRS=$1 micromamba env create "${download[@]}" --file "$LAMPPOST_WORK/environment.yml"
-  CONDA_PKGS_DIRS=$1 micromamba create "${download[@]}" --override-channels --channel conda-forge "python=$(<.python-version)"
+  CONDA_PKGS_DIRS=$1 micromamba env create "${download[@]}" --file "$LAMPPOST_WORK/environment.yml" >/dev/null
+  CONDA_PKGS_DIRS=$1 micromamba create "${download[@]}" --override-channels --channel conda-forge \
+    "python=$(<.python-version)" >/dev/null
   find "$1" -path '*/info/index.json' -printf '%h/..\0' | xargs -0 -r realpath -z | xargs -0 -r rm -r
 }
 

@@ -15,7 +15,7 @@ Install micromamba, which needs no root: https://mamba.readthedocs.io/en/latest/
   mkdir -p "${directory%/*}"
   log=$(mktemp)
   at_exit rm -f "$log"
-  if ! CONDA_ALWAYS_YES=true MAMBA_ALWAYS_YES=true "$conda" "$@" --quiet --prefix "$directory" >"$log" 2>&1; then
+  if ! CONDA_ALWAYS_YES=true MAMBA_ALWAYS_YES=true "$conda" "$@" --prefix "$directory" >"$log" 2>&1; then
     tail -n 40 "$log" >&2
     die "${conda##*/} could not install $what (the last lines of its log are above)"
   fi

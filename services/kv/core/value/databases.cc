@@ -56,10 +56,11 @@ std::string DatabasePrefix(int database) {
 std::optional<int> PrefixedDatabase(absl::string_view stored_key) {
   if (!absl::ConsumePrefix(&stored_key, "@db")) return std::nullopt;
   int number = -1;
-  const char* const end = std::from_chars(stored_key.begin(), stored_key.end(), number).ptr;
+  const char* const begin = stored_key.data();
+  const size_t digits = std::from_chars(begin, begin + stored_key.size(), number).ptr - begin;
   if (number < 0 || number >= kDatabases) return std::nullopt;
-  const bool is_shortest = end - stored_key.begin() == (number < 10 ? 1 : 2);
-  return is_shortest && end != stored_key.end() && *end == '/' ? std::make_optional(number) : std::nullopt;
+  const bool is_shortest = digits == (number < 10 ? 1u : 2u);
+  return is_shortest && stored_key.substr(digits, 1) == "/" ? std::make_optional(number) : std::nullopt;
 }
 
 std::string StoredKey(int database, absl::string_view name) {
