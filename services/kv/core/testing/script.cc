@@ -14,6 +14,7 @@
 #include "services/kv/core/replication/membership.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/testing/blocks.h"
 #include "services/kv/core/testing/lose_version.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/store_audit.h"
@@ -23,7 +24,6 @@
 namespace lamppost::kv::testing {
 namespace {
 
-constexpr absl::string_view kDashes = "----";
 constexpr int kStabilizeRounds = 60;
 
 constexpr size_t kNodesMax = 7;
@@ -160,26 +160,7 @@ void ApplyOptions(const std::vector<std::string>& words, size_t first, Proposal*
 }  // namespace
 
 std::string Script::Play(const std::string& text) {
-  std::string output;
-  std::string result;
-  bool has_error = false;  // In the current block, which may lack its line of dashes.
-  bool in_expectation = false;
-  for (absl::string_view line : absl::StrSplit(absl::StripSuffix(text, "\n"), '\n')) {
-    if (line.empty()) in_expectation = false;
-    if (in_expectation) continue;
-    absl::StrAppend(&result, line, "\n");
-    if (line == kDashes) {
-      in_expectation = true;
-      absl::StrAppend(&result, output.empty() ? "ok\n" : output);
-      output.clear();
-      has_error = false;
-    } else if (!line.empty() && line[0] != '#') {
-      const absl::StatusOr<std::string> printed = Run(std::string(line));
-      has_error |= !printed.ok();
-      output += printed.ok() ? *printed : absl::StrCat(printed.status().message(), "\n");
-    }
-  }
-  return has_error ? result + output : result;
+  return PlayBlocks(text, [this](const std::string& line) { return Run(line); });
 }
 
 absl::StatusOr<std::string> Script::Run(const std::string& line) {
@@ -451,8 +432,7 @@ void Script::Submit(NodeIndex node, Proposal proposal, CrashPoint crash) {
 void Script::Propose(NodeIndex node, Proposal proposal, CrashPoint crash) {
   proposal.id = next_proposal_++;
   if (session_ && cluster().Follow(node, session_->Max())) proposal.session = *session_;
-  cluster().Run(
-      node, [&](Replicator* replicator) { replicator->Propose(std::move(proposal)); }, crash);
+  cluster().Run(node, [&](Replicator* replicator) { replicator->Propose(std::move(proposal)); }, crash);
 }
 
 bool Script::MayRead(NodeIndex node) {

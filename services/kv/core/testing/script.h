@@ -1,7 +1,6 @@
-// Golden scripts: files with the commands that control a simulated cluster, and the expected output.
+// Golden scripts (blocks.h): files with the commands that control a simulated cluster, and the expected
+// output.
 //
-// A file consists of blocks separated by empty lines. A block contains commands, a line of four dashes, and
-// the output of the commands. Lines that begin with # are comments.
 // docs/labs/teaching.md lists the commands. The playground speaks the same language.
 #ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_SCRIPT_H_
 #define LAMPPOST_SERVICES_KV_CORE_TESTING_SCRIPT_H_
