@@ -33,7 +33,7 @@ struct LocalRecord {
   // its peer in sync.
   bool has_claimed_last = false;
   // This node must not try to get a new claim, because only one of the two nodes has a witness and the peer
-  // may be serving without a replica. See Failover::CompareWitnesses.
+  // may be serving without a replica. See Claims::CompareWitnesses.
   bool leaves_claims_to_peer = false;
   // An operator has forced this node to serve before its initial sync was complete; see
   // PairControl::AbandonCopy.

@@ -33,35 +33,39 @@ bool HasRole(const Contact* peer, Role role) {
   return peer != nullptr && peer->state().role == role;
 }
 
-bool VotesFor(const Contact& peer, const Origin& candidate) {
-  return peer.state().role == Role::kVoter && peer.state().leader == candidate;
-}
-
 // Returns the node's priority in an election; the node with the higher rank becomes the candidate. The rank
 // is only an optimization: any candidate is safe, because it first collects all writes of its voter.
-auto RankOf(const Origin& node, const ElectionState& own, const ElectionState& other) {
+auto RankOf(const Origin& node, bool is_in_sync, const ElectionState& own, const ElectionState& other) {
   const bool is_successor = own.successor == node.node_id || other.successor == node.node_id;
-  return std::make_tuple(own.MayStand(), own.loss == Loss::kNone, is_successor, own.is_in_sync,
-                         own.service_level, own.epoch.Includes(node) ? own.epoch.number : 0);
+  return std::make_tuple(own.MayStand(), own.loss == Loss::kNone, is_successor, is_in_sync, own.service_level,
+                         own.epoch.Includes(node) ? own.epoch.number : 0);
+}
+
+ElectionState StateAtStart(const EpochRecord& stored) {
+  ElectionState state;
+  state.epoch = stored.epoch;
+  state.fence = stored.fence;
+  state.claims = stored.claims;
+  state.is_store_new = stored.is_store_new;
+  state.is_store_blank = stored.is_store_blank;
+  return state;
 }
 
 }  // namespace
 
 Failover::Failover(const FailoverOptions& options, const ReplicatorView* replicator, PairControl* control,
-                   const EpochRecord& stored)
+                   const EpochRecord& stored, std::string witness_url)
     : options_(options),
       replicator_(replicator),
       control_(control),
+      state_(StateAtStart(stored)),
       record_(stored.local),
       detector_(&options_, replicator),
       heartbeats_(&options_, replicator, &detector_, &state_),
-      pending_loss_(record_.loss),
-      report_(&options_, replicator, &detector_) {
-  state_.epoch = stored.epoch;
-  state_.fence = stored.fence;
-  state_.claims = stored.claims;
-  state_.is_store_new = stored.is_store_new;
-  state_.is_store_blank = stored.is_store_blank;
+      report_(&options_, replicator, &detector_),
+      claims_({options_, *replicator, detector_, heartbeats_, state_, record_, report_}, stored,
+              std::move(witness_url)),
+      pending_loss_(record_.loss) {
   if (record_.writer.node_id.empty()) {
     record_.writer.node_id = replicator->options().node_id;
     // A store that replaces a corrupt one does not count as new. The replacement happens only after the peer
@@ -86,41 +90,15 @@ absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& 
                                                          std::string witness_url) {
   const absl::StatusOr<EpochRecord> stored = ReadEpochRecord(store);
   if (!stored.ok()) return stored.status();
-  std::unique_ptr<Failover> failover(new Failover(options, replicator, control, *stored));
-  failover->record_.is_forced &= !witness_url.empty();
-  failover->record_.leaves_claims_to_peer |= witness_url.empty() && !stored->witness_url.empty();
+  std::unique_ptr<Failover> failover(
+      new Failover(options, replicator, control, *stored, std::move(witness_url)));
   if (failover->record_.has_abandoned_copy) control->KeepPartOfFirstCopy();
-  control->HoldClusterId(!witness_url.empty() && failover->state_.is_store_new);
-  if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url), *stored);
+  control->HoldClusterId(failover->has_witness() && failover->state_.is_store_new);
   control->SetFence(ReplicatorFenceOf(failover->state_));
-  control->SetAuthority(failover->authority());
+  control->SetAuthority(failover->claims_.authority());
   control->SetExpiryDuty(failover->expiry_duty());
   failover->UpdateReport();
   return failover;
-}
-
-// Opens the witness client, and chooses the name under which the witness's record lists this store. A store
-// with a new name cannot get a claim until it has been in sync again.
-//
-// | the store                                       | gets a new name, because                            |
-// | is new or restored                              | it is missing writes                                |
-// | had another witness, or none                    | this witness's record may be out of date            |
-// | may have lost power with --durability interval  | it may be missing acknowledged writes               |
-// | may have lost power as the primary of a replica | that replica may have writes which this store lacks |
-//
-// The last row: a primary sends writes to its replica before its own fsync, so a power failure can leave
-// unacknowledged writes only on the replica. The former primary cannot roll back writes that it has lost. If
-// it served without the replica, it would later receive those old writes from the replica, and mix them with
-// its newer writes.
-void Failover::OpenWitness(std::string url, const EpochRecord& stored) {
-  const ReplicatorOptions& options = replicator_->options();
-  const bool has_sent_early =
-      state_.epoch.primary.node_id == options.node_id && state_.epoch.in_sync.size() > 1;
-  const bool keeps_name =
-      stored.witness_url == url && (options.continuity == Continuity::kProven ||
-                                    (stored.durability == Durability::kSync && !has_sent_early));
-  state_.witness = {.url = std::move(url), .store = keeps_name ? stored.store : options.boot_id};
-  witness_.emplace(&options_, replicator_, &detector_, state_.witness, record_.is_forced);
 }
 
 // Inputs.
@@ -137,7 +115,7 @@ void Failover::Receive(Heartbeat heartbeat) {
 // Without a witness, acting on a false hint would cause a split brain. With a witness that does not protect
 // the pair, the claim would probably fail, so the node would only stop serving sooner.
 void Failover::HintCrash(uint64_t now_ms) {
-  if (witness_ && witness_->Protects(HasInSyncPeer())) detector_.HintCrash(now_ms);
+  if (claims_.IsProtected()) detector_.HintCrash(now_ms);
 }
 
 void Failover::Drained(uint64_t route_version) {
@@ -187,13 +165,21 @@ absl::Status Failover::Force() {
                                   : CheckReady(is_receiving ? Readiness::kFilling : replicator_->readiness());
   // Without a witness, is_forced is cleared when the node gets its next claim. A node that already has a
   // claim does not set the flag, because the flag would stay set and force a later claim.
-  record_.is_forced |= status.ok() && (witness_ || !has_claim());
+  record_.is_forced |= status.ok() && (has_witness() || !has_claim());
   return status;
 }
 
 // The step.
 
+// A step has three phases, and each uses the results of the earlier ones.
 void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
+  Observe(now_ms, service_level);
+  Decide();
+  Publish();
+}
+
+// Updates what the node knows about itself, its peer and a data loss. Changes no role.
+void Failover::Observe(uint64_t now_ms, ServiceLevel service_level) {
   NoticePause(now_ms);
   heartbeats_.NoteStep(now_ms);
   if (const std::optional<Heartbeat> unreadable = detector_.TakeUnreadable())
@@ -215,19 +201,25 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
     control_->AbandonCopy();
     record_.has_abandoned_copy = true;
   }
-  NoteAddresses();
+  claims_.NoteAddresses();
   UpdateLoss();
-  if (replicator_->IsIncarnationDecided()) Decide();
-  UpdateInSync();
-  // Runs after Decide, so that a node which has just become a replica ignores a claim that the witness grants
-  // late.
+}
+
+// Decides on the role and then on the claim, and updates the stored facts that follow from them.
+void Failover::Decide() {
+  if (replicator_->IsIncarnationDecided()) DecideRole();
   PursueClaim();
-  UpdateInSync();
+  state_.is_in_sync = IsInSync();
   AcceptUnfinishedSyncs();
   LeaveNewStore();
-  NoteMissedWrites();
+  claims_.NoteMissedWrites();
+  if (MayServe() || HasInSyncPeer()) record_.has_missed_writes = false;
+}
+
+// Passes the decisions to the replicator, the client ports and the operator.
+void Failover::Publish() {
   ConfigureReplicator();
-  control_->SetAuthority(authority());
+  control_->SetAuthority(claims_.authority());
   UpdateRoute();
   control_->SetExpiryDuty(expiry_duty());
   UpdateReport();
@@ -242,7 +234,7 @@ void Failover::NoticePause(uint64_t now_ms) {
   standing_.Doubt(now_ms);
 }
 
-// Decides whether this node is in sync, that is, whether it could safely take over from its peer.
+// Returns whether this node is in sync, that is, whether it could safely take over from its peer.
 //
 // | the node                                               | in sync | because                            |
 // | has not joined the in-sync set since its start         | no      | it may lack acknowledged writes    |
@@ -250,9 +242,9 @@ void Failover::NoticePause(uint64_t now_ms) {
 // | has resumed after a long pause, and has no fresh echo  | no      | its peer may have failed over      |
 // | is in the middle of a catch-up, as a candidate may be  | no      | it may have half of a transaction  |
 // | otherwise                                              | yes     |                                    |
-void Failover::UpdateInSync() {
-  state_.is_in_sync = standing_.is_member() && !standing_.is_in_doubt() &&
-                      replicator_->data().HasWholeEvents(state_.epoch.primary);
+bool Failover::IsInSync() const {
+  return standing_.is_member() && !standing_.is_in_doubt() &&
+         replicator_->data().HasWholeEvents(state_.epoch.primary);
 }
 
 // An interrupted catch-up can leave half of a transaction, and an in-sync replica may have to take over at
@@ -271,27 +263,16 @@ void Failover::ConfigureReplicator() {
   }
 }
 
-// Gives the witness client the addresses of both nodes. A node learns its own address from its peer's
-// heartbeats, because only the peer knows at which address it reaches this node.
-void Failover::NoteAddresses() {
-  if (!witness_) return;
-  if (const std::string& own = detector_.latest().receiver_address; !own.empty()) record_.own_address = own;
-  const std::optional<PeerIndex> peer = detector_.OnlyPeer();
-  if (peer && !record_.own_address.empty())
-    witness_->set_addresses({record_.own_address, replicator_->peers()[*peer].address()});
-}
-
 // Updates the flags for a new or blank store (loss.h), which end once the node serves or is in sync.
 //
 // Suppose that both nodes have blank stores and wait, and that the operator then gives one node a backup or
 // its old store. The other node must adopt the cluster id of that data, which is possible only while its own
 // id is provisional. So a waiting node with a new store does not make its id final.
 void Failover::LeaveNewStore() {
-  if (state_.is_store_blank)
-    report_.NoteBlankStore(state_.role, witness_ ? &*witness_ : nullptr, record_.is_forced);
+  if (state_.is_store_blank) report_.NoteBlankStore(state_.role, claims_.witness(), record_.is_forced);
   if (MayServe() || HasInSyncPeer()) state_.is_store_new = state_.is_store_blank = false;
   const bool waits = state_.role == Role::kWaiting || pending_loss_ != Loss::kNone;
-  control_->HoldClusterId(witness_ && state_.is_store_new && waits);
+  control_->HoldClusterId(has_witness() && state_.is_store_new && waits);
 }
 
 // Sets pending_loss_, the data loss that keeps this node from serving: the loss that this node has detected,
@@ -322,7 +303,7 @@ Loss Failover::FindOwnLoss() const {
   if (record_.is_forced) return Loss::kNone;
   if (control_->HasUnfinishableFullSync()) return Loss::kRestOfSync;
   if (MayServe() || !detector_.latest().state.is_store_new) return Loss::kNone;
-  return FindLossBesideNewStore({*replicator_, state_, record_, detector_, witness_ ? &*witness_ : nullptr});
+  return FindLossBesideNewStore({*replicator_, state_, record_, detector_, claims_.witness()});
 }
 
 // Adopts the peer's fence, and runs the step of the current role. If that step changes the role, the new role
@@ -330,7 +311,7 @@ Loss Failover::FindOwnLoss() const {
 //
 // A peer that has just started has no incarnation until it knows whether its store is up to date. Until then,
 // this node ignores the peer's `fence` and `claims`.
-void Failover::Decide() {
+void Failover::DecideRole() {
   if (const Contact* const peer = detector_.peer(); peer != nullptr && peer->origin().incarnation != 0) {
     SettleUnconfirmed(*peer);
     RaiseFence(peer->state().fence, peer->state().claims);
@@ -341,10 +322,8 @@ void Failover::Decide() {
     if (state_.role != Role::kWaiting) BecomeWaiting("this node is rolling back its unacknowledged writes");
     return;
   }
-  for (size_t before = std::variant_npos; std::exchange(before, role_.index()) != role_.index();) {
-    UpdateInSync();
+  for (size_t before = std::variant_npos; std::exchange(before, role_.index()) != role_.index();)
     std::visit([this](auto& role) { StepAs(&role); }, role_);
-  }
 }
 
 // Confirms or rolls back the writes in the undo log, based on the peer's state. An unconfirmed write stays in
@@ -359,7 +338,7 @@ void Failover::Decide() {
 // primaries until they have exchanged their writes.
 void Failover::SettleUnconfirmed(const Contact& peer) {
   const uint64_t kept = detector_.CounterAt(peer, record_.writer);
-  const bool have_both_served = has_claim() && !witness_;
+  const bool have_both_served = has_claim() && !has_witness();
   if (peer.state().claims <= state_.claims || have_both_served) return control_->Confirm(kept);
   record_.has_missed_writes = true;
   standing_.Leave();
@@ -370,7 +349,7 @@ void Failover::SettleUnconfirmed(const Contact& peer) {
 
 bool Failover::MustUndo(const Contact& peer) const {
   return IsUndoSafe(
-      {.has_witness = witness_ && !peer.state().witness.url.empty(),
+      {.has_witness = has_witness() && !peer.state().witness.url.empty(),
        .knows_writer = peer.latest.version_vector.NewestIncarnation(record_.writer.node_id) != 0,
        .has_confirmed = state_.epoch.primary == record_.writer && state_.epoch.Includes(peer.origin()),
        .has_partial_writes = peer.latest.partial_writes.At(record_.writer) != 0});
@@ -396,8 +375,8 @@ void Failover::StepAs(Waiting*) {
 }
 
 bool Failover::HasBetterRankThan(const Contact& peer) const {
-  const auto own = RankOf(replicator_->me(), state_, peer.state());
-  const auto other = RankOf(peer.origin(), peer.state(), state_);
+  const auto own = RankOf(replicator_->me(), IsInSync(), state_, peer.state());
+  const auto other = RankOf(peer.origin(), peer.state().is_in_sync, peer.state(), state_);
   return own > other || (own == other && replicator_->me().node_id < peer.node_id());
 }
 
@@ -413,7 +392,7 @@ void Failover::StepAs(Candidate* candidate) {
   const bool gives_way =
       HasRole(peer, Role::kPrimary) || (HasRole(peer, Role::kCandidate) && peer->node_id() < self.node_id);
   if (peer == nullptr || gives_way || !MayStand() || state_.leader != self) return Become<Waiting>({});
-  if (!VotesFor(*peer, self) || ReplicatorFenceOf(peer->state()) != ReplicatorFenceOf(state_)) return;
+  if (!peer->state().VotesFor(self) || ReplicatorFenceOf(peer->state()) != ReplicatorFenceOf(state_)) return;
   if (!candidate->writes_of_voter) candidate->writes_of_voter = peer->latest.version_vector;
   if (candidate->writes_of_voter->IsCoveredBy(replicator_->version_vector())) {
     BecomePrimary(election_reason_);
@@ -514,7 +493,7 @@ void Failover::ConsiderResigning(const Contact& peer, Primary* primary) {
   } else if (state_.is_stopping && !other.is_stopping) {
     // Delay the handover until the witness's record names the replica. Otherwise the replica could not get a
     // claim after this node has stopped.
-    if (!HasInSyncPeer() || !AwaitsRelease()) Resign("", "this node is stopping", primary);
+    if (!HasInSyncPeer() || !claims_.AwaitsRelease()) Resign("", "this node is stopping", primary);
   } else if (other.service_level > state_.service_level && !other.is_stopping && other.loss == Loss::kNone &&
              (state_.epoch.Includes(peer.origin()) || state_.service_level == ServiceLevel::kUnready)) {
     Resign(peer.node_id(), "this node has a full disk, a corrupt store or missing data", primary);
@@ -575,126 +554,19 @@ void Failover::ContinueResignation(Primary* primary) {
 // Claims.
 
 void Failover::PursueClaim() {
-  const bool had_claim = has_claim();
-  if (HasInSyncPeer()) record_.is_forced = false;
-  CompareWitnesses();
-  if (witness_) {
-    AskWitness(ChooseIntent());
-  } else {
-    timer_claim_ = ChooseIntent() != Intent::kClaim ? Claim::kNone
-                   : DoesTimerGrantClaim()          ? Claim::kHeld
-                                                    : Claim::kWanted;
-  }
-  if (has_claim() && !had_claim) ServeAlone();
-  if (!has_claim() && had_claim) ConfirmWrites();
+  const Replica* const replica = std::get_if<Replica>(&role_);
+  const Claims::Change change =
+      claims_.Pursue({.is_in_sync = IsInSync(),
+                      .has_in_sync_peer = HasInSyncPeer(),
+                      .is_replica_joining =
+                          primary() != nullptr && primary()->in_sync_set.state() == FollowerState::kJoining,
+                      .has_whole_transactions = HasWholeTransactions(),
+                      .served_ms = served_ms_,
+                      .leaderless_since_ms = leaderless_since_ms_,
+                      .following_since_ms = replica == nullptr ? 0 : replica->since_ms});
+  if (change == Claims::Change::kGranted) ServeAlone();
+  if (change == Claims::Change::kEnded) ConfirmWrites();
   if (MayServe()) record_.writer = state_.leader;
-  if (HasInSyncPeer() || state_.role == Role::kReplica) record_.has_claimed_last = false;
-  record_.has_claimed_last |= has_claim();
-}
-
-// Prevents a split brain while only one node has a witness, as when an operator adds or removes the witness.
-// Suppose that A has a witness, and B has none. B would grant itself claims that the witness does not record,
-// and would ignore the claims of A. So one of the two nodes sets leaves_claims_to_peer, and does not try to
-// get a new claim:
-//
-// | node | sets the flag                                 | clears the flag                              |
-// | A    | when B's heartbeat shows no witness           | when it is in sync, and B has a witness, too |
-// | B    | when it restarts without its former witness,  | when it is in sync, or when A has no witness |
-// |      | or has a new store                            | either                                       |
-//
-// B gets in sync only after A has stored its flag and has ended its claim. So at least one node always has
-// the flag set.
-void Failover::CompareWitnesses() {
-  bool& leaves_claims = record_.leaves_claims_to_peer;
-  if (const Heartbeat& peer = detector_.latest(); peer.boot_id != 0) {
-    const bool is_mixed = witness_.has_value() == peer.state.witness.url.empty();
-    leaves_claims = witness_ ? is_mixed || (leaves_claims && !HasInSyncPeer())
-                             : is_mixed && (leaves_claims || state_.is_store_new) && !HasInSyncPeer();
-  }
-  if (record_.is_forced || (!witness_ && replicator_->members().count() == 1)) leaves_claims = false;
-}
-
-// Decides whether this node tries to get a claim, releases its claim, or only watches the witness's record.
-// The first row that applies decides:
-//
-// | the node                                              | action                                        |
-// | is the primary, and its peer is in sync               | release                                       |
-// | grants a lease as an in-sync replica                  | watch                                         |
-// | has leaves_claims_to_peer set, and has no claim       | watch                                         |
-// | is the primary                                        | claim, unless its peer is almost in sync      |
-// | had suspended its heartbeats, or knows of a data loss | watch                                         |
-// | hears from an incompatible peer, and has no witness   | watch                                         |
-// | is stopping or not ready, or its peer is merely busy  | watch                                         |
-// | has granted a lease that may still be valid           | watch                                         |
-// | is a replica that was dropped                         | claim, unless it has only just returned       |
-// | otherwise                                             | claim, unless an election has only just begun |
-//
-// A dropped replica tries to get a claim although it still reaches its primary. Suppose that the primary's
-// links flap or are very slow: its heartbeats still arrive, but its calls to the witness fail. The replica
-// must then take over. The witness grants that claim only if the primary has none.
-Failover::Intent Failover::ChooseIntent() const {
-  const auto claim_unless = [](bool waits) { return waits ? Intent::kWatch : Intent::kClaim; };
-  const uint64_t now_ms = detector_.running_ms();
-  if (primary() != nullptr && HasInSyncPeer()) return Intent::kRelease;
-  if (state_.GivesLease(replicator_->me()) || (record_.leaves_claims_to_peer && !has_claim()))
-    return Intent::kWatch;
-  if (primary() != nullptr) {
-    const bool is_joining = primary()->in_sync_set.state() == FollowerState::kJoining;
-    return claim_unless(claim() == Claim::kNone && is_joining && now_ms < served_ms_ + options_.lease_ms());
-  }
-  if (detector_.WereHeartbeatsSuspended() || record_.loss != Loss::kNone || AwaitsIncompatiblePeer())
-    return Intent::kWatch;
-  if (!state_.MayStand() || !replicator_->IsIncarnationDecided() || detector_.IsPeerBusy())
-    return Intent::kWatch;
-  // A peer that is reached may only be waiting for its disk before it asks for the claim.
-  const uint64_t timeout_ms =
-      std::max(record_.primary_timeout_ms,
-               detector_.peer() != nullptr ? detector_.patience_ms() : detector_.timeout_ms());
-  if (MayLeaseBeValid(timeout_ms)) return Intent::kWatch;
-  // A new primary can wait for the duration of a lease before it tries to get a claim. The replica waits
-  // longer, so that the primary gets the claim first.
-  const uint64_t delay_ms = timeout_ms / 2 + options_.head_start_ms();
-  if (const Replica* const replica = std::get_if<Replica>(&role_))
-    return claim_unless(record_.is_forced || now_ms < replica->since_ms + delay_ms);
-  return claim_unless(detector_.peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
-}
-
-// Whether the peer may still be replying to clients under a lease from this node. `timeout_ms` is at least
-// the timeout of the primary that got the lease.
-//
-// After a crash hint, the node waits only a little longer than the lease lasts. This is safe even if the
-// primary is running:
-// 1. A lease begins when the primary sends a heartbeat, and so before that heartbeat arrives here.
-// 2. Every heartbeat that this node has echoed arrived before the hint. A later one would have withdrawn it.
-// 3. The wait is measured by the monotonic clock. Running time can make a wait begin one step too early, for
-//    which only the longer wait has a margin.
-bool Failover::MayLeaseBeValid(uint64_t timeout_ms) const {
-  const std::optional<uint64_t>& hint_ms = detector_.crash_hint_ms();
-  if (hint_ms && detector_.now_ms() >= *hint_ms + FailoverOptions::HintWaitMs(timeout_ms)) return false;
-  const std::optional<uint64_t>& given_ms = heartbeats_.lease_given_ms();
-  return given_ms && detector_.running_ms() < *given_ms + timeout_ms + options_.head_start_ms();
-}
-
-// Runs one step of the witness client. Once the witness has granted a claim, the peer cannot get one, so a
-// claim for a node that cannot serve would stop the whole pair. A node therefore does not begin to ask for a
-// claim while it is stopping or not ready, or while it may have half of a transaction.
-void Failover::AskWitness(Intent intent) {
-  witness_->set_forced(record_.is_forced);
-  const bool goes_on = primary() != nullptr && claim() != Claim::kNone;
-  const bool may_begin = state_.MayStand() && (HasWholeTransactions() || record_.is_forced);
-  if (intent == Intent::kClaim && !goes_on && !may_begin) intent = Intent::kWatch;
-  if (std::string warning = witness_->Step(intent); !warning.empty())
-    report_.Log(std::move(warning), Severity::kWarning);
-  state_.witness.incarnation = witness_->state().incarnation;
-}
-
-// Returns how far this node may remove expired values and tombstones without waiting for its peer. A node
-// without a claim must always wait for its peer. Suppose that A is partitioned away, while B has the
-// witness's claim and extends the expiry of a hash. If A stopped waiting for B, it would remove the hash at
-// its old expiry, and that removal would later delete the hash on B, too.
-Authority Failover::authority() const {
-  if (!has_claim()) return Authority::kNone;
-  return witness_ ? Authority::kSole : Authority::kShared;
 }
 
 // Removing an expired value is a write, so only the node that runs the writes of clients may do it. A node
@@ -702,41 +574,6 @@ Authority Failover::authority() const {
 ExpiryDuty Failover::expiry_duty() const {
   const bool serves = primary() != nullptr && route_.kind == Route::Kind::kExecute;
   return serves || replicator_->members().count() == 1 ? ExpiryDuty::kAll : ExpiryDuty::kNone;
-}
-
-// Decides whether a node without a witness grants itself a claim. Nothing prevents both nodes from doing so,
-// which would be a split brain. So a node waits in the cases where waiting makes a split brain or a loss of
-// writes less likely. The first row that applies decides:
-//
-// | the node                                     | gets its claim                                           |
-// | is the primary or forced, or has no peer     | immediately                                              |
-// | has a new store, with awaits_first_sync      | never                                                    |
-// | reaches its peer, but does not have its vote | never                                                    |
-// | is in sync                                   | immediately                                              |
-// | has its peer's vote                          | after wait_ms, if its service level is below kNormal     |
-// | has a peer that just began to answer Syncs   | not within one timeout, because a heartbeat will follow  |
-// | served without a replica before its restart  | immediately                                              |
-// | may be missing acknowledged writes           | after it has listened for its peer for wait_ms           |
-//
-// A candidate below kNormal, for example with a full disk, may never manage to collect the writes of its
-// voter, so it cannot count on winning the election.
-bool Failover::DoesTimerGrantClaim() const {
-  if (primary() != nullptr || record_.is_forced || replicator_->members().count() == 1) return true;
-  if (AwaitsFirstSync()) return false;
-  const Contact* const peer = detector_.peer();
-  if (peer != nullptr && (state_.role != Role::kCandidate || !VotesFor(*peer, replicator_->me())))
-    return false;
-  if (state_.is_in_sync) return true;
-  const auto has_waited_since = [this](uint64_t since_ms) {
-    since_ms = std::max({since_ms, leaderless_since_ms_, detector_.listening_since_ms()});
-    return detector_.running_ms() - since_ms >= options_.wait_ms;
-  };
-  if (peer != nullptr) return state_.service_level != ServiceLevel::kNormal && has_waited_since(0);
-  return !detector_.IsPeerArriving() && (HasServedAloneLast() || has_waited_since(detector_.reached_ms()));
-}
-
-bool Failover::HasServedAloneLast() const {
-  return state_.epoch.in_sync == std::vector{replicator_->me()};
 }
 
 // Whether the store has no partial transaction from an unfinished catch-up. A node in the in-sync set had all
@@ -781,7 +618,8 @@ void Failover::ServeAlone() {
     BecomePrimary(
         absl::StrCat(state_.leader.node_id,
                      " dropped this node from the in-sync set, but is not allowed to run without a replica"));
-  } else if (witness_ || state_.is_in_sync || HasServedAloneLast() || replicator_->members().count() == 1) {
+  } else if (has_witness() || IsInSync() || claims_.HasServedAloneLast() ||
+             replicator_->members().count() == 1) {
     BecomePrimary(election_reason_);
   } else {
     BecomePrimary(
@@ -793,14 +631,14 @@ void Failover::ServeAlone() {
         "running without a replica, because an operator forced a failover; bring the other node back only "
         "with an empty disk",
         Severity::kWarning);
-  } else if (witness_) {
+  } else if (has_witness()) {
     // During a normal start, the primary may get this consent just before its peer is in sync. The line of
     // the new epoch already shows that there is no replica.
     const bool is_routine = !report_.status().is_ready;
     report_.Say("running without a replica, with the consent of the witness",
                 is_routine ? Severity::kRoutine : Severity::kNote);
   }
-  record_.is_forced &= witness_.has_value();
+  record_.is_forced &= has_witness();
 }
 
 // Transitions.
@@ -815,9 +653,7 @@ void Failover::Become(Origin leader, Arguments... arguments) {
   if (has_leader()) state_.successor.clear();
   control_->LogUndoableWrites(false);
   ++route_.version;
-  if (primary() != nullptr) return;
-  timer_claim_ = Claim::kNone;
-  if (witness_) witness_->GiveUp();
+  if (primary() == nullptr) claims_.GiveUp();
 }
 
 void Failover::BecomeWaiting(std::string why) {
@@ -856,7 +692,7 @@ uint64_t Failover::NextNumber() const {
 
 bool Failover::HasInSyncPeer() const {
   if (primary() != nullptr) return primary()->in_sync_set.state() == FollowerState::kInSync;
-  return state_.role == Role::kReplica && state_.is_in_sync;
+  return state_.role == Role::kReplica && IsInSync();
 }
 
 // Returns which replies may be sent. A primary with neither a claim nor an in-sync replica must not reply, so
@@ -880,19 +716,7 @@ bool Failover::HasAllWrites(uint64_t now_ms) const {
 // With a witness, the peer will roll back any write that this node does not have, so such a write has no
 // lasting effect.
 bool Failover::KnowsAllRequests(uint64_t now_ms) const {
-  return witness_ || HasAllWrites(now_ms);
-}
-
-// Updates has_missed_writes from the witness's record. Suppose that this host loses power, and its store
-// therefore gets a new name. A record with the store's former name (recorded_store) still means that the
-// store has all acknowledged writes. A record without that name means that another store has served without
-// this one.
-void Failover::NoteMissedWrites() {
-  if (witness_ && witness_->NamesAnyStore()) {
-    if (witness_->NamesOwnStore(state_.witness.store)) record_.recorded_store = state_.witness.store;
-    record_.has_missed_writes |= !witness_->NamesOwnStore(record_.recorded_store);
-  }
-  if (MayServe() || HasInSyncPeer()) record_.has_missed_writes = false;
+  return has_witness() || HasAllWrites(now_ms);
 }
 
 // Returns whether this node's data is recent enough for a backup. The first row that applies decides:
@@ -907,7 +731,7 @@ void Failover::NoteMissedWrites() {
 Freshness Failover::freshness() const {
   if (pending_loss_ != Loss::kNone && pending_loss_ != Loss::kUnknown) return Freshness::kOutdated;
   if (MayServe() || HasInSyncPeer()) return Freshness::kCurrent;
-  if (state_.role == Role::kReplica || record_.has_missed_writes || AwaitsIncompatiblePeer())
+  if (state_.role == Role::kReplica || record_.has_missed_writes || claims_.AwaitsIncompatiblePeer())
     return Freshness::kOutdated;
   return detector_.running_ms() < options_.witness_call_ms() ? Freshness::kAsking : Freshness::kCurrent;
 }
@@ -917,8 +741,7 @@ Freshness Failover::freshness() const {
 // (failure_detector.h) leaves out most of its long groups.
 bool Failover::MustRefuse() const {
   if (undo_began_ms_ && detector_.now_ms() - *undo_began_ms_ >= kUndoWaitMs) return true;
-  return (witness_ || record_.leaves_claims_to_peer || pending_loss_ != Loss::kNone || AwaitsFirstSync() ||
-          AwaitsIncompatiblePeer()) &&
+  return (!claims_.HasTimer() || pending_loss_ != Loss::kNone) &&
          detector_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
 }
 
@@ -957,13 +780,12 @@ void Failover::UpdateReport() {
   const bool is_serving = MayServe() || (primary() != nullptr && route_.kind == Route::Kind::kExecute);
   const bool has_primary = is_serving || state_.role == Role::kReplica;
   const bool refuses = route_.kind == Route::Kind::kRefuse;
-  const bool waits_for_timer = !witness_ && !has_primary && primary() == nullptr && !state_.is_in_sync &&
-                               MayStand() && !detector_.WereHeartbeatsSuspended() && !AwaitsFirstSync() &&
-                               !AwaitsIncompatiblePeer() && !record_.leaves_claims_to_peer;
+  const bool waits_for_timer = claims_.HasTimer() && !has_primary && primary() == nullptr &&
+                               !state_.is_in_sync && MayStand() && !detector_.WereHeartbeatsSuspended();
   report_.Update({.state = state_,
-                  .witness = witness_ ? &*witness_ : nullptr,
+                  .witness = claims_.witness(),
                   .has_primary = has_primary,
-                  .is_ready = MayServe() || (HasInSyncPeer() && !AwaitsRelease()),
+                  .is_ready = MayServe() || (HasInSyncPeer() && !claims_.AwaitsRelease()),
                   .has_in_sync_peer = HasInSyncPeer(),
                   .has_whole_transactions = (has_primary && !refuses) || HasWholeTransactions(),
                   .refuses = refuses,
@@ -1026,7 +848,7 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
 }
 
 uint64_t Failover::NextTimeoutMs() const {
-  if (replicator_->members().count() == 1 && has_claim() && !witness_) return UINT64_MAX;
+  if (replicator_->members().count() == 1 && has_claim() && !has_witness()) return UINT64_MAX;
   return heartbeats_.NextTimeoutMs();
 }
 

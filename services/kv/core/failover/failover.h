@@ -3,7 +3,7 @@
 // docs/reference/guarantees.md lists the guarantees, and docs/internals/protocol.md explains the rules.
 //
 // Terms used in this folder:
-// - A *claim* is a node's permission to serve clients without its peer. The witness grants it (witness.h). In
+// - A *claim* is a node's permission to serve clients without its peer. The witness grants it (claims.h). In
 //   a pair without a witness, the node grants itself a claim after a timeout.
 // - An *epoch* is a numbered period with one primary and one in-sync set (heartbeat.h).
 // - The *fence* is the number of the latest election, like a term in Raft. Nodes with different fences
@@ -34,7 +34,7 @@
 // | whether the replica is in the in-sync set      | InSyncSet, on the primary                    |
 // | whether this node is in the in-sync set        | Standing                                     |
 // | this node's pauses, and the leases it granted  | HeartbeatSender                              |
-// | the claim                                      | Witness, or Failover if there is no witness  |
+// | the claim                                      | Claims                                       |
 // | everything that heartbeats announce            | ElectionState                                |
 // | everything else that survives a restart        | LocalRecord                                  |
 //
@@ -54,6 +54,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "services/kv/core/failover/claims.h"
 #include "services/kv/core/failover/epoch_record.h"
 #include "services/kv/core/failover/failover_report.h"
 #include "services/kv/core/failover/failure_detector.h"
@@ -107,7 +108,7 @@ class Failover final : public FailoverInputs {
 
   // The inputs. Call them within a group; they take effect in that group's Step.
   void Receive(Heartbeat heartbeat) override;
-  void Receive(WitnessAnswer answer) override { witness_->Receive(std::move(answer)); }
+  void Receive(WitnessAnswer answer) override { claims_.Receive(std::move(answer)); }
   void Drained(uint64_t route_version) override;
   absl::Status HandOver(const std::string& node_id) override;
   absl::Status Force() override;
@@ -132,7 +133,7 @@ class Failover final : public FailoverInputs {
   // Return the heartbeat and the witness call to send, if any. Call them only after the state from WriteTo is
   // on stable storage.
   std::optional<OutgoingHeartbeat> TakeHeartbeat() { return heartbeats_.Take(record_.accepted_parts); }
-  std::optional<WitnessCall> TakeWitnessCall() { return witness_ ? witness_->TakeCall() : std::nullopt; }
+  std::optional<WitnessCall> TakeWitnessCall() { return claims_.TakeCall(); }
   // Keeps the peer from timing out while a group takes long but makes progress. KeepAlive returns the
   // heartbeat that is due, if any. It changes no role, but may extend the lease. Call it at any time except
   // during Step.
@@ -178,7 +179,6 @@ class Failover final : public FailoverInputs {
   bool HasStopped() const;
 
  private:
-  using Intent = Witness::Intent;
   using Severity = FailoverReport::Severity;
 
   // The state of a handover in progress.
@@ -210,17 +210,20 @@ class Failover final : public FailoverInputs {
   };
 
   Failover(const FailoverOptions& options, const ReplicatorView* replicator, PairControl* control,
-           const EpochRecord& stored);
+           const EpochRecord& stored, std::string witness_url);
 
-  void OpenWitness(std::string url, const EpochRecord& stored);
+  // The phases of Step.
+  void Observe(uint64_t now_ms, ServiceLevel service_level);
+  void Decide();
+  void Publish();
+
   void NoticePause(uint64_t now_ms);
-  void UpdateInSync();
+  bool IsInSync() const;
   void ConfigureReplicator();
   void UpdateLoss();
-  void NoteAddresses();
   void LeaveNewStore();
   Loss FindOwnLoss() const;
-  void Decide();
+  void DecideRole();
   void SettleUnconfirmed(const Contact& peer);
   bool MustUndo(const Contact& peer) const;
   void RaiseFence(uint64_t fence, uint64_t claims);
@@ -244,21 +247,10 @@ class Failover final : public FailoverInputs {
   void ContinueResignation(Primary* primary);
 
   void PursueClaim();
-  void CompareWitnesses();
-  Intent ChooseIntent() const;
-  bool MayLeaseBeValid(uint64_t timeout_ms) const;
-  void AskWitness(Intent intent);
-  Claim claim() const { return witness_ ? witness_->claim() : timer_claim_; }
   // True only on the primary, except within PursueClaim.
-  bool has_claim() const { return claim() == Claim::kHeld; }
-  Authority authority() const;
+  bool has_claim() const { return claims_.is_held(); }
+  bool has_witness() const { return claims_.witness() != nullptr; }
   ExpiryDuty expiry_duty() const;
-  bool DoesTimerGrantClaim() const;
-  bool HasServedAloneLast() const;
-  // Whether this node must wait because its peer runs an incompatible release. That peer may be serving
-  // clients, and only a witness could rule that out.
-  bool AwaitsIncompatiblePeer() const { return !witness_ && detector_.HearsIncompatiblePeer(); }
-  bool AwaitsFirstSync() const { return options_.awaits_first_sync && state_.is_store_new; }
   bool HasWholeTransactions() const;
   void AcceptUnfinishedSyncs();
   void ServeAlone();
@@ -276,9 +268,7 @@ class Failover final : public FailoverInputs {
   bool HasInSyncPeer() const;
   // Whether this node is the primary, and has a claim or an in-sync replica.
   bool MayServe() const { return primary() != nullptr && (has_claim() || HasInSyncPeer()); }
-  bool AwaitsRelease() const { return witness_ && witness_->AwaitsRelease(); }
   bool MustRefuse() const;
-  void NoteMissedWrites();
   Freshness freshness() const;
   void UpdateRoute();
   void UpdateReport();
@@ -292,8 +282,8 @@ class Failover final : public FailoverInputs {
   Standing standing_;
   FailureDetector detector_;
   HeartbeatSender heartbeats_;
-  std::optional<Witness> witness_;
-  Claim timer_claim_ = Claim::kNone;  // The claim of a node without a witness; see DoesTimerGrantClaim.
+  FailoverReport report_;
+  Claims claims_;
   Loss pending_loss_;           // The data loss that this node or its peer has detected; see UpdateLoss.
   bool abandons_copy_ = false;  // Set by Force if the next Step must end the unfinished initial sync.
 
@@ -306,7 +296,6 @@ class Failover final : public FailoverInputs {
   // The outputs.
   Route route_;
   std::optional<EpochRecord> written_;  // The latest record that this process has written.
-  FailoverReport report_;
   std::string election_reason_ = "there was no primary";
 };
 

@@ -67,7 +67,7 @@ struct ElectionState {
   // The replicator's fence combines this count with `fence`.
   uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;
-  // The node has all acknowledged writes, and could take over; see Failover::UpdateInSync.
+  // The node has all acknowledged writes, and could take over; see Failover::IsInSync.
   bool is_in_sync = false;
   // The node is shutting down: it leaves the in-sync set, and does not stand for election.
   bool is_stopping = false;
@@ -80,6 +80,7 @@ struct ElectionState {
   Loss loss = Loss::kNone;  // The data loss that the node has detected in its own store.
 
   bool MayStand() const { return service_level != ServiceLevel::kUnready && !is_stopping; }
+  bool VotesFor(const Origin& candidate) const { return role == Role::kVoter && leader == candidate; }
   // Whether the node `self`, in this state, renews its primary's lease by echoing heartbeats. A replica
   // outside the in-sync set grants no lease. Otherwise it would keep renewing the lease, and could never take
   // over from a primary that still sends heartbeats but is not allowed to serve.
