@@ -110,6 +110,15 @@ class PairWithoutRedisTest(ServerTest):
         resolution = self.b.post(ADMIN + "ResolveConflict", key="lock", keepWinner=True)
         self.assertEqual(reason_of(resolution), "CONFLICT_UNKNOWN")
 
+    def test_the_replica_rejects_an_oversized_batch_itself(self):
+        batch = [{"put": {"key": f"user/{number}", "value": {"text": "active"}}} for number in range(30_000)]
+        self.assertEqual(reason_of(self.a.post(KV + "Write", operations=batch)), "BATCH_TOO_LARGE")
+        self.assertEqual(reason_of(self.b.post(KV + "Write", operations=batch)), "BATCH_TOO_LARGE")
+        self.assertIsNone(reason_of(self.b.post(KV + "Write", operations=batch[:1000])))
+        writes = [count for series, count in self.a.metrics().items()
+                  if series.startswith("lamppost_requests_total") and 'method="Write"' in series]
+        self.assertEqual(sum(writes), 2)
+
     def test_an_attempt_that_arrives_after_its_retry_gets_the_same_result(self):
         take = {"key": "lock", "value": {"text": "late"}, "condition": {"exists": False}, "requestId": "take"}
         put(self.a, "lock", "owner")

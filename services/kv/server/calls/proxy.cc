@@ -18,6 +18,7 @@
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/protocol_version.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/server/calls/batch_screen.h"
 
 namespace lamppost::kv {
 namespace {
@@ -130,6 +131,11 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
     return absl::OkStatus();
   }
 
+  // The primary would reject the same requests, but their bytes would delay the calls of other clients.
+  absl::Status Screen(const Bytes& request) const {
+    return ScreenBatch(method_.descriptor->input_type(), request);
+  }
+
   grpc::GenericStub Stub() const { return grpc::GenericStub(slot_.connection->channel); }
 
   // Returns the request for the primary. A counter that is ahead of this node's stays in it, because only the
@@ -184,9 +190,10 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
         are_responses_events_ ? call_context_->Tick(nullptr, label_, status) : call_context_->Read();
     Finish(call_context_->Failure(context_, status, counter));
   }
-  // Ends the call with the error of Open. A trace needs the request to tie a refused attempt to its retry.
-  // NO_PRIMARY implies that the client is authenticated.
+  // Ends the call with the error of Open or Screen. A trace needs the request to tie a refused attempt to its
+  // retry. NO_PRIMARY implies that the client is authenticated.
   void Refuse(const absl::Status& error, const Bytes* request = nullptr) {
+    LeaveSlot();
     const bool is_attempt = request != nullptr && ErrorReason(error) == reasons::kNoPrimary;
     const uint64_t counter = call_context_->Note(
         {.kind = CallEvent::Kind::kRefusal,
@@ -255,7 +262,8 @@ class Proxy::UnaryCall : public Call {
       : Call(proxy, request, context), reactor_(context->DefaultReactor()), out_(out) {}
 
   grpc::ServerUnaryReactor* Begin(const Bytes& in) {
-    const absl::Status status = Open();
+    absl::Status status = Open();
+    if (status.ok()) status = Screen(in);
     status.ok() ? Send(in) : Refuse(status, &in);
     return reactor_;
   }
@@ -339,6 +347,7 @@ class Proxy::Stream : public Call, public Reactor {
     absl::MutexLock lock(&mutex_);
     if (have_responses_ended_) return;
     refusal_ = authorizer_.Check();
+    if (refusal_.ok()) refusal_ = Screen(bytes);
     if (!refusal_.ok()) return EndRequests();
     request_ = ReceiveRequest(bytes);
     primary_.StartWrite(&request_);

@@ -58,6 +58,11 @@ Value SetFromProto(const v1::SetValue& message) {
 
 }  // namespace
 
+absl::Status TooManyNames() {
+  return InvalidInput(reasons::kBatchTooLarge,
+                      absl::StrCat("the write names more than the allowed ", kNamesMax, " fields; split it"));
+}
+
 absl::StatusOr<Value> FromProto(const v1::Value& message) {
   switch (message.kind_case()) {
     case v1::Value::kText:
@@ -294,11 +299,7 @@ size_t NamesInSet(const Update& update) {
 
 // Runs before the conversion, in which a name takes many times its size in the request.
 absl::Status CheckNames(size_t names) {
-  constexpr size_t kNamesMax = 20'000;
-  if (names <= kNamesMax) return absl::OkStatus();
-  return InvalidInput(
-      reasons::kBatchTooLarge,
-      absl::StrCat("the write names ", names, " fields, more than the allowed ", kNamesMax, "; split it"));
+  return names <= kNamesMax ? absl::OkStatus() : TooManyNames();
 }
 
 // Completes the change of a map or set with what both have in common. Repeating a member has no effect.

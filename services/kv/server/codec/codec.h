@@ -26,6 +26,11 @@
 
 namespace lamppost::kv {
 
+// The fields, members and elements that one request may name in all its updates and loads.
+inline constexpr size_t kNamesMax = 20'000;
+// Returns INVALID_ARGUMENT (BATCH_TOO_LARGE).
+absl::Status TooManyNames();
+
 // INVALID_ARGUMENT (VALUE_MISSING) if the message or one of its fields has no kind; FIELD_INVALID for a
 // nested map.
 absl::StatusOr<Value> FromProto(const v1::Value& message);
