@@ -143,15 +143,16 @@ struct Command {
     kExecutes = 1 << 11,      // Runs the queued commands.
     kMovableKeys = 1 << 12,   // Has keys at other positions than `keys` tells.
     kNeedsSession = 1 << 13,  // Has no `run`. CommandTable sets it.
+    kTakes = 1 << 14,         // May remove data that only its reply then has, such as a job of a queue.
 
     // When it may run.
-    kAnyUser = 1 << 14,     // Without authentication.
-    kLoading = 1 << 15,     // While the node may not serve.
-    kSubscribed = 1 << 16,  // At a subscriber that speaks RESP2.
-    kUnqueued = 1 << 17,    // At once, even within MULTI.
-    kOvertakes = 1 << 18,   // In its session, before the earlier commands have finished.
-    kNoMulti = 1 << 19,     // Not within MULTI.
-    kNoScript = 1 << 20,    // Not within scripts. CommandTable sets it for kScripts and kNeedsSession.
+    kAnyUser = 1 << 15,     // Without authentication.
+    kLoading = 1 << 16,     // While the node may not serve.
+    kSubscribed = 1 << 17,  // At a subscriber that speaks RESP2.
+    kUnqueued = 1 << 18,    // At once, even within MULTI.
+    kOvertakes = 1 << 19,   // In its session, before the earlier commands have finished.
+    kNoMulti = 1 << 20,     // Not within MULTI.
+    kNoScript = 1 << 21,    // Not within scripts. CommandTable sets it for kScripts and kNeedsSession.
   };
   // The arguments that are keys, for COMMAND. A negative `last` counts from the end.
   struct Keys {

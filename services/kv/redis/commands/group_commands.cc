@@ -440,7 +440,7 @@ void XAutoClaim(const Call& call) {
 
 absl::Span<const Command> GroupCommands() {
   using enum Command::Flags;
-  constexpr int kDelivers = kReads | kWrites;
+  constexpr int kDelivers = kReads | kWrites | kTakes;
   static constexpr Command kCommands[] = {
       {"xgroup",
        -2,

@@ -59,6 +59,12 @@ struct Job {
   // Whether a node in this state runs the job. Errors as for CheckState.
   absl::Status CheckAllowed(NodeState state) const;
   bool UsesKeys() const { return (flags & (Command::kReads | Command::kNeedsDriver)) != 0; }
+  // Whether the job's writes may remove work that only its reply then has. A script may do anything, and a
+  // transaction can read data and then delete it.
+  bool MayTake() const {
+    return (flags & (Command::kTakes | Command::kScripts)) != 0 ||
+           (is_exec && (flags & Command::kReads) != 0);
+  }
   bool IsReadOnlyUser() const { return (context.rights & Command::kWrites) == 0; }
 
   // Runs the commands, and returns their writes. After an error, the caller must replace the reply.

@@ -266,7 +266,7 @@ void LPos(const Call& call) {
 
 absl::Span<const Command> ListCommands() {
   using enum Command::Flags;
-  constexpr int kPops = kReads | kWrites;
+  constexpr int kPops = kReads | kWrites | kTakes;
   static constexpr Command kCommands[] = {
       {"lpush", -3, kWrites | kAdds, kOneKey, On<kList, Push<kLeft, false>>},
       {"rpush", -3, kWrites | kAdds, kOneKey, On<kList, Push<kRight, false>>},

@@ -272,7 +272,7 @@ absl::Span<const Command> MapCommands() {
       {"hscan", -3, kReads | kScans, kOneKey, [](const Call& call) { ScanElements(call, Kind::kMap); }},
       {"sadd", -3, kWrites | kAdds, kOneKey, On<Kind::kSet, SAdd>},
       {"srem", -3, kWrites, kOneKey, On<Kind::kSet, RemoveFields>},
-      {"spop", -2, kReads | kWrites, kOneKey, SPop},
+      {"spop", -2, kReads | kWrites | kTakes, kOneKey, SPop},
       {"smove", 4, kReads | kWrites, kTwoKeys, On<Kind::kSet, SMove>},
       {"sismember", 3, kReads, kOneKey, On<Kind::kSet, ReplyExistence>},
       {"smismember", -3, kReads, kOneKey, On<Kind::kSet, SMIsMember>},

@@ -480,6 +480,7 @@ absl::Span<const Command> SortedSetCommands() {
   using enum Command::Flags;
   using enum Algebra;
   constexpr int kMoves = kReads | kWrites;
+  constexpr int kPops = kMoves | kTakes;
   static constexpr Command kCommands[] = {
       {"zadd", -4, kWrites | kAdds, kOneKey, ZAdd<false>},
       {"zincrby", 4, kWrites | kAdds, kOneKey, ZAdd<true>},
@@ -503,12 +504,12 @@ absl::Span<const Command> SortedSetCommands() {
       {"zrevrangebylex", -4, kReads, kOneKey, ZRangeBy<By::kName, kDown>},
       {"zrandmember", -2, kReads, kOneKey, [](const Call& call) { RandomElements(call, kSortedSet); }},
       {"zscan", -3, kReads | kScans, kOneKey, [](const Call& call) { ScanElements(call, kSortedSet); }},
-      {"zpopmin", -2, kMoves, kOneKey, ZPop<kUp>},
-      {"zpopmax", -2, kMoves, kOneKey, ZPop<kDown>},
-      {"zmpop", -4, kMoves | kMovableKeys, {}, ZMPop<false>},
-      {"bzpopmin", -3, kMoves | kBlocks, kKeysBeforeTimeout, BZPop<kUp>},
-      {"bzpopmax", -3, kMoves | kBlocks, kKeysBeforeTimeout, BZPop<kDown>},
-      {"bzmpop", -5, kMoves | kBlocks | kMovableKeys, {}, ZMPop<true>},
+      {"zpopmin", -2, kPops, kOneKey, ZPop<kUp>},
+      {"zpopmax", -2, kPops, kOneKey, ZPop<kDown>},
+      {"zmpop", -4, kPops | kMovableKeys, {}, ZMPop<false>},
+      {"bzpopmin", -3, kPops | kBlocks, kKeysBeforeTimeout, BZPop<kUp>},
+      {"bzpopmax", -3, kPops | kBlocks, kKeysBeforeTimeout, BZPop<kDown>},
+      {"bzmpop", -5, kPops | kBlocks | kMovableKeys, {}, ZMPop<true>},
       {"zunion", -3, kReads | kMovableKeys, {}, ZCombine<kUnion, Result::kMembers>},
       {"zinter", -3, kReads | kMovableKeys, {}, ZCombine<kIntersection, Result::kMembers>},
       {"zdiff", -3, kReads | kMovableKeys, {}, ZCombine<kDifference, Result::kMembers>},

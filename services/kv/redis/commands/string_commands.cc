@@ -258,7 +258,7 @@ void IncrByFloat(const Call& call) {
 }
 
 int SetFlags(int flags, const Request& request) {
-  return HasOption(request, 3, "get") ? flags | Command::kReads : flags;
+  return HasOption(request, 3, "get") ? flags | Command::kReads | Command::kTakes : flags;
 }
 
 }  // namespace
@@ -273,8 +273,8 @@ absl::Span<const Command> StringCommands() {
       {"psetex", 4, kWrites | kAdds, kOneKey, SetWithExpiry<kInMs>},
       {"setnx", 3, kWrites | kAdds, kOneKey, MSetNx},
       {"getex", -2, kReads | kWrites, kOneKey, GetEx},
-      {"getdel", 2, kReads | kWrites, kOneKey, GetDel},
-      {"getset", 3, kReads | kWrites | kAdds, kOneKey, GetSet},
+      {"getdel", 2, kReads | kWrites | kTakes, kOneKey, GetDel},
+      {"getset", 3, kReads | kWrites | kTakes | kAdds, kOneKey, GetSet},
       {"mget", -2, kReads, kAllKeys, MGet},
       {"mset", -3, kWrites | kAdds, kPairs, MSet},
       {"msetnx", -3, kWrites | kAdds, kPairs, MSetNx},

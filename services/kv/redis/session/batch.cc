@@ -8,11 +8,6 @@
 #include "services/common/reasons.h"
 
 namespace lamppost::kv::redis {
-namespace {
-
-constexpr std::chrono::seconds kLongRead{1};
-
-}  // namespace
 
 bool Batch::IsOpen() const {
   return empty() || (!is_closed_ && entries_.size() < kBatchJobsMax && bytes_ < kBatchRequestBytesMax);
@@ -38,6 +33,7 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
   is_closed_ = true;
   is_paused_ = false;
   started_ = RequestMeter::Clock::now();
+  if (waiting_since_ms_ == 0) waiting_since_ms_ = MonotonicMs();
   duration_ns_ = 0;
   unanswered_ =
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
@@ -60,9 +56,15 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
 
 absl::Status Batch::CheckWanted(RequestMeter::Clock::time_point began) const {
   if (is_cancelled_) return absl::CancelledError();
-  if (!ends_long_reads_ || RequestMeter::Clock::now() - began <= kLongRead) return absl::OkStatus();
+  if (!has_input_ended_ ||
+      RequestMeter::Clock::now() - began <= std::chrono::milliseconds(kClosedClientWaitMs))
+    return absl::OkStatus();
   return absl::CancelledError(
       "the read was stopped, because the client has closed its side of the connection; keep it open");
+}
+
+bool Batch::HasClientLeftNow() const {
+  return has_client_left_ || (has_input_ended_ && MonotonicMs() > waiting_since_ms_ + kClosedClientWaitMs);
 }
 
 // The last Done hands the batch back, so the loop must not touch it afterwards.
@@ -133,6 +135,12 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
     job.continue_at = continue_at;
     return std::vector<Operation>();
   }
+  if (job.MayTake() && operations->ok() && !(*operations)->empty() && batch_->HasClientLeftNow()) {
+    return absl::CancelledError(
+        "the command has no effect, because the client has closed its side of the connection, and might "
+        "never "
+        "get the reply; keep the connection open");
+  }
   const size_t memory_bytes = reply.size() - earlier_bytes + transaction->memory_bytes();
   batch_->memory_bytes_ += memory_bytes;
   executor->finished_bytes(runner) += memory_bytes;
@@ -164,6 +172,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 }
 
 void Batch::Finish() {
+  has_client_left_ = HasClientLeftNow();
   if (writes_) rank_ = TimeShare::RankAfter(duration_ns_ / 1000, MonotonicUs());
   executor_->finished_bytes(runner()) -= std::exchange(memory_bytes_, 0);
   std::exchange(on_done_, nullptr)(outcome_);
@@ -173,6 +182,7 @@ void Batch::TakeReplies(std::string* out, int* database, FillGaps fill_gaps,
                         absl::FunctionRef<void(Job&&)> finish) {
   for (; !entries_.empty() && entries_.front().is_finished; entries_.pop_front()) {
     Entry& entry = entries_.front();
+    waiting_since_ms_ = 0;
     bytes_ -= entry.job.bytes + entry.later_replies.size();
     if (entry.job.database != entry.first_database) *database = entry.job.database;
     if (!entry.job.gaps.empty()) fill_gaps(&entry.job, &entry.reply);

@@ -6,7 +6,7 @@
 // scan pauses after each turn of a few milliseconds, so all connections share the read pool.
 //
 // Belongs to the server's thread. While it is running, call only the const functions, Cancel and
-// EndLongReads.
+// EndInput.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_BATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_BATCH_H_
 
@@ -56,12 +56,17 @@ class Batch {
   // on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
   void Start(std::function<void(Outcome)> on_done);
 
-  // Ends the reads that the client would have to wait for, because it is gone.
-  void Cancel() { is_cancelled_ = true; }
-  // From now on, a scan fails after a second, and so does any job of a user who may not write. A client that
-  // has closed its connection looks the same as one that has only finished sending, and the latter still
-  // expects replies.
-  void EndLongReads() { ends_long_reads_ = true; }
+  // Ends the reads that the client would have to wait for, because it is gone. Implies EndInput.
+  void Cancel() { is_cancelled_ = has_input_ended_ = true; }
+  // From now on, these jobs fail after kClosedClientWaitMs: a scan, any job of a user who may not write, and
+  // a job that would take work.
+  void EndInput() { has_input_ended_ = true; }
+  // Since when the client has waited for the reply of the first job, by MonotonicMs. REQUIRES: the batch has
+  // been started.
+  uint64_t waiting_since_ms() const { return waiting_since_ms_; }
+  // Whether the client has probably timed out during an earlier run. Stays true, because a job that it has
+  // sent behind the slow one is just as late.
+  bool has_client_left() const { return has_client_left_; }
 
   // Removes the finished jobs at the front. For each one, updates *database after a SELECT, lets `fill_gaps`
   // complete the reply if the job has gaps, appends the reply, and calls `finish`. A job that has blocked has
@@ -105,8 +110,9 @@ class Batch {
 
   Runner runner() const { return writes_ ? Runner::kDriver : Runner::kPool; }
   void Finish();
-  // CANCELLED after Cancel or EndLongReads. began: when the job began to wait or to run.
+  // CANCELLED after Cancel or EndInput. began: when the job began to wait or to run.
   absl::Status CheckWanted(RequestMeter::Clock::time_point began) const;
+  bool HasClientLeftNow() const;
   void RunReads();
   absl::Status RunTurn(Entry* entry);
   void Prefetch(const std::vector<Entry*>& entries) const;
@@ -120,7 +126,9 @@ class Batch {
   bool is_closed_ = false;
   bool writes_ = false;
   std::atomic<bool> is_cancelled_{false};
-  std::atomic<bool> ends_long_reads_{false};
+  std::atomic<bool> has_input_ended_{false};
+  uint64_t waiting_since_ms_ = 0;  // 0: the first job has not been started.
+  bool has_client_left_ = false;
   RequestMeter::Clock::time_point started_;
   TimeShare::Rank rank_ = 0;  // At the driver, for a user who may not write.
   std::function<void(Outcome)> on_done_;

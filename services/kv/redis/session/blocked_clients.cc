@@ -72,7 +72,7 @@ void BlockedClients::Begin(std::shared_ptr<BlockedCommand> command) {
 }
 
 // The flag takes effect at once, so that a retry that is already on its way pops nothing. The first run
-// also sees the flag.
+// still pops what is there, unless it has had to wait for longer than kClosedClientWaitMs.
 void BlockedClients::GiveUp(std::shared_ptr<BlockedCommand> command) {
   if (command->is_given_up_.exchange(true)) return;
   Driver* const driver = executor_->options().driver;
@@ -100,7 +100,9 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     const auto line = lines_.find({key, kind});
     return line != lines_.end() && line->second.next.has_value();
   };
-  if (!block.is_retry || !command->is_given_up_) {
+  const bool is_wanted = !command->is_given_up_ ||
+                         (!block.is_retry && MonotonicMs() <= command->created_ms_ + kClosedClientWaitMs);
+  if (is_wanted) {
     operations = *executor_->Run(Runner::kDriver, /*may_start_over=*/false, &command->job_, transaction,
                                  executor_->NewTurn(), &reply);
     transaction->RecordKeysIn(nullptr);

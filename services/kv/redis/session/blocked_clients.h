@@ -57,6 +57,7 @@ class BlockedCommand {
   const Resp version_;
   const Command& command_;
   const size_t bytes_;
+  const uint64_t created_ms_ = MonotonicMs();
   std::atomic<uint64_t> until_ms_{0};
   std::atomic<bool> is_given_up_{false};
   std::atomic<bool> has_reply_{false};

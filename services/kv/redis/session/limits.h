@@ -32,6 +32,11 @@ inline constexpr uint64_t kReadOnlyTimeoutMs = 400;
 // - fails. This is the default of --redis-command-timeout.
 inline constexpr uint64_t kCommandTimeoutMs = 30'000;
 
+// A client that has closed its connection looks the same as one that has only finished sending, and the
+// latter still expects replies. If such a client has waited for this long, it has probably timed out. It then
+// gets no further work (Job::MayTake), and its scans fail.
+inline constexpr uint64_t kClosedClientWaitMs = 1000;
+
 // A job checks its time about once a millisecond. The rest of a longer interval than this is a pause of its
 // thread, and does not count towards kUninterruptedMs.
 inline constexpr uint64_t kCheckIntervalMaxMs = 20;

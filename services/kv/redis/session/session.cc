@@ -48,18 +48,32 @@ void Session::Receive(absl::string_view bytes) {
 
 void Session::EndInput() {
   input_.End();
-  batch_.EndLongReads();
+  batch_.EndInput();
 }
 
 // Many clients send a whole pipeline before they read, so a full output must not stop the input. Most clients
-// send nothing while they wait for a commit, so a read would be in vain. During a scan, or while a job waits
-// for its turn, the session reads on, to notice if the client has gone.
+// send nothing while they wait for a commit, so a read would be in vain. During a scan, while a job waits
+// for its turn, and once a write is slow, the session reads on, to notice if the client has gone.
 bool Session::WantsInput() const {
   if (input_.has_ended()) return false;
   if (phase_ != Phase::kOpen) return phase_ == Phase::kFailing;
-  if (is_throttled_ || (Is<ForBatch>() && batch_.NeedsDriver() && client_.login.MayWrite())) return false;
+  if (is_throttled_ || (AwaitsWrites() && MonotonicMs() < ReadOnAtMs())) return false;
   return input_.unparsed_bytes() < kReadAheadBytes || IsOutputFull() || Is<ForElements>() ||
          Is<ForReplicas>();
+}
+
+bool Session::AwaitsWrites() const {
+  return Is<ForBatch>() && batch_.NeedsDriver() && client_.login.MayWrite();
+}
+
+// Early enough to notice the end of the input before the batch counts as late. REQUIRES: AwaitsWrites.
+uint64_t Session::ReadOnAtMs() const {
+  return batch_.waiting_since_ms() + kClosedClientWaitMs / 2;
+}
+
+void Session::WakeAt(uint64_t ms) {
+  wake_ms_ = ms;
+  transport_->WakeAt(ms);
 }
 
 bool Session::IsOver() const {
@@ -88,7 +102,13 @@ size_t Session::Advance() {
     Reply(output_.tail(), client_.version).Error(std::exchange(last_error_, {}));
   CountBytes();
   is_throttled_ |= !AskForMemory();
-  if (is_throttled_) transport_->WakeAt(MonotonicMs() + Backpressure::kRetryMs);
+  if (is_throttled_) {
+    WakeAt(MonotonicMs() + Backpressure::kRetryMs);
+  } else if (AwaitsWrites()) {
+    // An earlier timer leads back here. So a busy session sets its timer twice a second, not for each batch.
+    const uint64_t now_ms = MonotonicMs();
+    if (now_ms < ReadOnAtMs() && (wake_ms_ <= now_ms || wake_ms_ > ReadOnAtMs())) WakeAt(ReadOnAtMs());
+  }
   return client_.login.IsKnown() ? commands : 0;
 }
 
@@ -276,6 +296,7 @@ void Session::AwaitBatch() {
 }
 
 void Session::AwaitElements(Job&& job) {
+  if (batch_.has_client_left()) return Drain();
   BlockedClients* const clients = job.IsReadOnlyUser() ? &hub_->blocked_readers : &hub_->blocked_clients;
   const auto command =
       std::make_shared<BlockedCommand>(&hub_->executor, id_, validity_, std::move(job), client_.version);
@@ -322,15 +343,15 @@ void Session::Poll(ForElements waiting) {
   const uint64_t until_ms = blocked.IsWaiting() ? blocked.until_ms() : UINT64_MAX;
   const bool is_due = MustStopWaiting() || now_ms >= until_ms;
   if (is_due) waiting.clients->GiveUp(waiting.command);
-  transport_->WakeAt(std::min(is_due ? UINT64_MAX : until_ms, now_ms + kDayMs));
+  WakeAt(std::min(is_due ? UINT64_MAX : until_ms, now_ms + kDayMs));
 }
 
 void Session::Poll(ForReplicas waiting) {
   ReplicaWait& wait = *waiting.wait;
   const int64_t holders = wait.holders;
-  if (holders < 0 && phase_ == Phase::kOpen) return transport_->WakeAt(MonotonicMs() + kFirstCountPollMs);
+  if (holders < 0 && phase_ == Phase::kOpen) return WakeAt(MonotonicMs() + kFirstCountPollMs);
   const bool has_result = holders >= 0 && (holders >= wait.wanted || MonotonicMs() >= wait.until_ms);
-  if (!has_result && !MustStopWaiting()) return transport_->WakeAt(wait.until_ms);
+  if (!has_result && !MustStopWaiting()) return WakeAt(wait.until_ms);
   wait.is_over = true;
   Resume();
   has_result ? Reply(output_.tail(), client_.version).Integer(holders) : Drain();

@@ -67,8 +67,8 @@ class Session {
 
   // For the transport. Call Advance after Receive, EndInput and EndWrite.
   void Receive(absl::string_view bytes);
-  // No more input follows. The complete requests are still answered, but long reads with an error. A command
-  // that has to wait gets no reply, and the later ones do not run.
+  // No more input follows. The complete requests are still answered, but with an error if they are late
+  // (Batch::EndInput). A command that has to wait gets no reply, and the later ones do not run.
   void EndInput();
   // Both as for OutputBuffer.
   void EndWrite() { output_.EndWrite(hub_->options.MayKeepBuffers(hub_->statistics.connections)); }
@@ -134,6 +134,9 @@ class Session {
   }
   void Await(State state);
   void AwaitBatch();
+  bool AwaitsWrites() const;
+  uint64_t ReadOnAtMs() const;
+  void WakeAt(uint64_t ms);
   void AwaitElements(Job&& job);
   void Resume();
   void PollWait();
@@ -170,6 +173,7 @@ class Session {
   State state_;
   Phase phase_ = Phase::kOpen;
   bool is_refused_ = false;
+  uint64_t wake_ms_ = 0;       // Of the latest WakeAt.
   TimeShare::Rank rank_ = 0;   // In the ReaderLine.
   std::string last_error_;     // In kFailing, until the earlier replies are in the output.
   bool is_throttled_ = false;  // By Backpressure. The session neither reads nor starts commands.
