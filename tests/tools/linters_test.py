@@ -32,7 +32,10 @@ class LintersTest(unittest.TestCase):
         command = {"directory": str(self.top), "file": "a.cc", "arguments": ["gcc", "-std=c++23", "-I.", "-c", "a.cc"]}
         self.write("compile_commands.json", json.dumps([command]))
         self.write("tools/run.d/sample.sh", """
+            # ./run test passes the tools that it has installed, and registry_tools.sh resets their variables.
+            tools=$(declare -p CLANG_FORMAT ESLINT MYPY RUFF 2>/dev/null)
             for name in common registry_tools lint_checks; do source tools/run.d/lib/$name.sh; done
+            eval "$tools"
             LINT_MODE=check
             source "tests/lint/$1.sh" """)
         self.git("init")

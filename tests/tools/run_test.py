@@ -201,9 +201,11 @@ class ToolchainTest(ScriptTest):
         self.write("third_party/packages.txt", "")
         self.write("environment.yml", "")
         self.write("bin/bazel", "exit 1")
-        self.write("bin/micromamba", """
-            mkdir -p "${!#}/bin"
-            for name in g++ grpcurl bazel-real python3.15; do cp "$HOME/arguments" "${!#}/bin/$name"; done""")
+        self.write("bin/micromamba", """#!/bin/sh
+            set -eu
+            until [ "$1" = --prefix ]; do shift; done
+            mkdir -p "$2/bin"
+            for name in g++ grpcurl bazel-real python3.15; do cp "$HOME/arguments" "$2/bin/$name"; done""")
         self.write("arguments", """#!/bin/sh\nprintf '%s\\n' "$0" "$@" """)
         self.write_gcc("gcc", 12.2)
         self.write("bin/gcc-16", "exit 127")
