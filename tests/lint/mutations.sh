@@ -1,4 +1,4 @@
-# The patches with deliberate bugs still apply. CI does not compile them.
+# The patches with deliberate bugs still apply. CI compiles them, but does not run them.
 # shellcheck shell=bash
 need_command patch
 status=0

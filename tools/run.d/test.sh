@@ -9,9 +9,10 @@
 #   2. the checks of ./run lint
 #   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, the comparison with Redis, and failovers
 #      of a pair, whose histories Porcupine checks
-#   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo; ./run playground --check
+#   4. the examples for C++ and Python of docs/reference/clients.md; ./run demo; ./run playground --check;
+#      a build of the tests that do not run
 #   5. short tests of the Redis port with AddressSanitizer and UndefinedBehaviorSanitizer; tests/threads with
-#      ThreadSanitizer; with Debian's libraries, a build of all programs and tests with clang
+#      ThreadSanitizer; with Debian's libraries, a build of the programs and the fuzzer with clang
 # --all also adds, for releases and large changes (about seven hours in all on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow; the other examples of docs/reference/clients.md; ./run shop;
 #      ./run soak with 1,000 further seeds of a cluster, and with 10,000 of a pair without a witness and with one
@@ -59,13 +60,18 @@ case $scope in
 esac
 no_options "$0" "$@"
 
-# Also builds the fuzzer and the long tests, which are manual targets.
-build_with_clang() {
+# Checks that the slow tests, the benchmark and the deliberate bugs compile. Only clang can link the fuzzer.
+build_the_rest() {
   local targets
-  need_command "$CLANG"
-  mapfile -t targets < <(run_bazel query "kind('^cc_(binary|test) ', set($(all_targets)))")
+  mapfile -t targets < <(run_bazel query "kind('^cc_(binary|test) ', set($(all_targets))) except //tests/fuzz:fuzz")
   [ ${#targets[@]} -gt 0 ] || die "Bazel cannot list the programs and tests"
-  run_bazel_with_clang build --config=clang --keep_going "${targets[@]}"
+  run_bazel build --config=opt --keep_going --per_file_copt=tests/mutations/@-O0,-U_FORTIFY_SOURCE "${targets[@]}"
+}
+
+# clang has no precompiled headers here, so the tests would take twice as long as the programs. --all builds them.
+build_with_clang() {
+  need_command "$CLANG"
+  run_bazel_with_clang build --config=clang --keep_going "${programs[@]}" //tests/fuzz:fuzz
 }
 
 # Reports each fuzz target as a step, or a single failed step if the build fails.
@@ -167,7 +173,10 @@ if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'
   step demo ./run demo
 fi
-[ "$scope" != --extended ] || step "sources of the playground" ./run playground --check
+if [ "$scope" = --extended ]; then
+  step "sources of the playground" ./run playground --check
+  step "build of the other tests" build_the_rest
+fi
 if [ "$scope" = --all ]; then
   step "soak of clusters" ./run soak --shape cluster --first 901 --seeds 1000
   step "soak of pairs" ./run soak --shape pair --seeds 10000

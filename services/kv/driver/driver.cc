@@ -102,6 +102,25 @@ DriverMeter::DriverMeter()
       fsync_seconds(LatencyBounds()),
       commit_writes({1, 4, 16, 64, 256, 1024, 4096}) {}
 
+// A call that waits for counters. If it is destroyed before End, it fails the call, so that no call hangs.
+class Driver::Reservation {
+ public:
+  Reservation(uint64_t counter, std::function<void(absl::Status)> next)
+      : counter_(counter), next_(std::move(next)) {}
+  ~Reservation() { End(ShuttingDown()); }
+  Reservation(const Reservation&) = delete;
+  Reservation& operator=(const Reservation&) = delete;
+
+  uint64_t counter() const { return counter_; }
+  void End(const absl::Status& status) {
+    if (const auto next = std::exchange(next_, nullptr)) next(status);
+  }
+
+ private:
+  const uint64_t counter_;
+  std::function<void(absl::Status)> next_;
+};
+
 Driver::Driver(DriverOptions options, RawNode* node, Storage* storage, Outbox* outbox)
     : options_(std::move(options)),
       node_(node),
@@ -320,25 +339,6 @@ void Driver::RunBetweenGroups() {
   if (failed_) return;
   for (const Query& query : queries) query(*replicator_);
 }
-
-// A call that waits for counters. If it is destroyed before End, it fails the call, so that no call hangs.
-class Driver::Reservation {
- public:
-  Reservation(uint64_t counter, std::function<void(absl::Status)> next)
-      : counter_(counter), next_(std::move(next)) {}
-  ~Reservation() { End(ShuttingDown()); }
-  Reservation(const Reservation&) = delete;
-  Reservation& operator=(const Reservation&) = delete;
-
-  uint64_t counter() const { return counter_; }
-  void End(const absl::Status& status) {
-    if (const auto next = std::exchange(next_, nullptr)) next(status);
-  }
-
- private:
-  const uint64_t counter_;
-  std::function<void(absl::Status)> next_;
-};
 
 void Driver::ReserveThen(uint64_t counter, std::function<void(absl::Status)> next) {
   auto reservation = std::make_unique<Reservation>(counter, std::move(next));
