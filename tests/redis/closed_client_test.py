@@ -83,6 +83,14 @@ class ClosedClientTest(ServerTest):
             self.wait_until_closed()
             self.assertEqual(self.patient.call("LLEN", "jobs"), 1)
 
+    def test_a_pop_behind_several_shorter_scripts_takes_nothing(self):
+        self.patient.call("RPUSH", "jobs", "job")
+        client = self.connect(self.replica)
+        client.send(6 * encode("EVAL", COMPUTE + "return 1", 0, self.rounds // 6) + encode("LPOP", "jobs"))
+        client.socket.shutdown(socket.SHUT_WR)
+        self.assertEqual(client.read_until_closed()[:6], [1] * 6)
+        self.assertEqual(self.patient.call("LLEN", "jobs"), 1)
+
     def test_plain_writes_and_the_pops_of_patient_clients_still_run(self):
         self.patient.call("RPUSH", "jobs", "job")
         worker, writer = self.connect(self.replica), self.connect(self.replica)

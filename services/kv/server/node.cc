@@ -500,7 +500,8 @@ absl::Status Node::Open() {
   }
   driver_ = std::make_unique<Driver>(driver_options, raw_node_.get(), storage_.get(), outbox);
   activity_.emplace(driver_->requests(), [](LogLevel level, const std::string& text) { Log(level, text); });
-  node_context_ = std::make_unique<NodeContext>(settings_.node_id, raw_node_->clock(), driver_.get());
+  node_context_ = std::make_unique<NodeContext>(settings_.node_id, raw_node_->clock(), driver_.get(),
+                                                BatchScreen(settings_.memory_bytes_max));
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
   node_context_->set_is_witness(settings_.is_witness);

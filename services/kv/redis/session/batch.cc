@@ -14,6 +14,7 @@ bool Batch::IsOpen() const {
 }
 
 void Batch::Add(Job&& job, Resp version, size_t expected_reply_bytes) {
+  if (empty()) first_job_ms_ = MonotonicMs();
   expected_reply_bytes_ = expected_reply_bytes;
   is_closed_ = expected_reply_bytes > 0 || job.MayBlock() ||
                (job.flags & (Command::kScans | Command::kSelects | Command::kNeedsSession)) != 0;
@@ -33,7 +34,6 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
   is_closed_ = true;
   is_paused_ = false;
   started_ = RequestMeter::Clock::now();
-  if (waiting_since_ms_ == 0) waiting_since_ms_ = MonotonicMs();
   duration_ns_ = 0;
   unanswered_ =
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
@@ -63,8 +63,8 @@ absl::Status Batch::CheckWanted(RequestMeter::Clock::time_point began) const {
       "the read was stopped, because the client has closed its side of the connection; keep it open");
 }
 
-bool Batch::HasClientLeftNow() const {
-  return has_client_left_ || (has_input_ended_ && MonotonicMs() > waiting_since_ms_ + kClosedClientWaitMs);
+bool Batch::HasClientLeft() const {
+  return has_client_left_ || (has_input_ended_ && MonotonicMs() > WaitingSinceMs() + kClosedClientWaitMs);
 }
 
 // The last Done hands the batch back, so the loop must not touch it afterwards.
@@ -135,7 +135,7 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
     job.continue_at = continue_at;
     return std::vector<Operation>();
   }
-  if (job.MayTake() && operations->ok() && !(*operations)->empty() && batch_->HasClientLeftNow()) {
+  if (job.MayTake() && operations->ok() && !(*operations)->empty() && batch_->HasClientLeft()) {
     return absl::CancelledError(
         "the command has no effect, because the client has closed its side of the connection, and might "
         "never "
@@ -172,7 +172,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 }
 
 void Batch::Finish() {
-  has_client_left_ = HasClientLeftNow();
+  has_client_left_ = HasClientLeft();
   if (writes_) rank_ = TimeShare::RankAfter(duration_ns_ / 1000, MonotonicUs());
   executor_->finished_bytes(runner()) -= std::exchange(memory_bytes_, 0);
   std::exchange(on_done_, nullptr)(outcome_);
@@ -182,7 +182,7 @@ void Batch::TakeReplies(std::string* out, int* database, FillGaps fill_gaps,
                         absl::FunctionRef<void(Job&&)> finish) {
   for (; !entries_.empty() && entries_.front().is_finished; entries_.pop_front()) {
     Entry& entry = entries_.front();
-    waiting_since_ms_ = 0;
+    first_job_ms_ = UINT64_MAX;
     bytes_ -= entry.job.bytes + entry.later_replies.size();
     if (entry.job.database != entry.first_database) *database = entry.job.database;
     if (!entry.job.gaps.empty()) fill_gaps(&entry.job, &entry.reply);
@@ -190,6 +190,7 @@ void Batch::TakeReplies(std::string* out, int* database, FillGaps fill_gaps,
     out->append(entry.reply).append(entry.later_replies);
     finish(std::move(entry.job));
   }
+  if (!empty()) first_job_ms_ = std::min(first_job_ms_, MonotonicMs());
   const Job::Pause* const pause = empty() ? nullptr : entries_.front().job.pause.get();
   paused_bytes_ = pause == nullptr ? 0 : entries_.front().reply.capacity() + pause->scan.matches.capacity();
 }

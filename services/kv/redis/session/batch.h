@@ -5,11 +5,12 @@
 // has taken long, or a command needs another step; the remaining jobs then run after the next Start. A long
 // scan pauses after each turn of a few milliseconds, so all connections share the read pool.
 //
-// Belongs to the server's thread. While it is running, call only the const functions, Cancel and
+// Belongs to the server's thread. While it is running, call only the const functions, NoteInput, Cancel and
 // EndInput.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_BATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_BATCH_H_
 
+#include <algorithm>
 #include <atomic>
 #include <cstddef>
 #include <functional>
@@ -20,6 +21,7 @@
 #include <utility>
 
 #include "absl/functional/function_ref.h"
+#include "services/common/host.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/commands/job.h"
 #include "services/kv/redis/session/executor.h"
@@ -61,12 +63,14 @@ class Batch {
   // From now on, these jobs fail after kClosedClientWaitMs: a scan, any job of a user who may not write, and
   // a job that would take work.
   void EndInput() { has_input_ended_ = true; }
-  // Since when the client has waited for the reply of the first job, by MonotonicMs. REQUIRES: the batch has
-  // been started.
-  uint64_t waiting_since_ms() const { return waiting_since_ms_; }
-  // Whether the client has probably timed out during an earlier run. Stays true, because a job that it has
-  // sent behind the slow one is just as late.
-  bool has_client_left() const { return has_client_left_; }
+  // Reports that requests have arrived.
+  void NoteInput() { received_ms_ = MonotonicMs(); }
+  // A time since which the client has waited for its next reply, by MonotonicMs. The request may have arrived
+  // much earlier than its job has joined the batch, but not after the latest input.
+  uint64_t WaitingSinceMs() const { return std::min<uint64_t>(first_job_ms_, received_ms_); }
+  // Whether the client has probably timed out. Stays true, because a job that it has sent behind a slow one
+  // is just as late.
+  bool HasClientLeft() const;
 
   // Removes the finished jobs at the front. For each one, updates *database after a SELECT, lets `fill_gaps`
   // complete the reply if the job has gaps, appends the reply, and calls `finish`. A job that has blocked has
@@ -112,7 +116,6 @@ class Batch {
   void Finish();
   // CANCELLED after Cancel or EndInput. began: when the job began to wait or to run.
   absl::Status CheckWanted(RequestMeter::Clock::time_point began) const;
-  bool HasClientLeftNow() const;
   void RunReads();
   absl::Status RunTurn(Entry* entry);
   void Prefetch(const std::vector<Entry*>& entries) const;
@@ -127,7 +130,8 @@ class Batch {
   bool writes_ = false;
   std::atomic<bool> is_cancelled_{false};
   std::atomic<bool> has_input_ended_{false};
-  uint64_t waiting_since_ms_ = 0;  // 0: the first job has not been started.
+  std::atomic<uint64_t> received_ms_{0};
+  uint64_t first_job_ms_ = UINT64_MAX;  // Since when the first job has been the first. UINT64_MAX: none.
   bool has_client_left_ = false;
   RequestMeter::Clock::time_point started_;
   TimeShare::Rank rank_ = 0;  // At the driver, for a user who may not write.

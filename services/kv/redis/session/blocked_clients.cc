@@ -8,12 +8,14 @@ constexpr size_t kBytesForAKey = 256;
 
 }  // namespace
 
-BlockedCommand::BlockedCommand(Executor* executor, uint64_t client, Validity validity, Job job, Resp version)
+BlockedCommand::BlockedCommand(Executor* executor, uint64_t client, Validity validity, Job job, Resp version,
+                               uint64_t since_ms)
     : client_(client),
       validity_(validity),
       version_(version),
       command_(*job.invocations[0].command),
       bytes_(3 * job.bytes + kBytesForAKey * job.invocations[0].request.size()),
+      since_ms_(since_ms),
       job_(std::move(job)),
       finished_bytes_(&executor->finished_bytes(Runner::kDriver)) {}
 
@@ -101,7 +103,7 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     return line != lines_.end() && line->second.next.has_value();
   };
   const bool is_wanted = !command->is_given_up_ ||
-                         (!block.is_retry && MonotonicMs() <= command->created_ms_ + kClosedClientWaitMs);
+                         (!block.is_retry && MonotonicMs() <= command->since_ms_ + kClosedClientWaitMs);
   if (is_wanted) {
     operations = *executor_->Run(Runner::kDriver, /*may_start_over=*/false, &command->job_, transaction,
                                  executor_->NewTurn(), &reply);

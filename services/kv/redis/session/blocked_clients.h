@@ -34,8 +34,9 @@ using LineName = std::pair<std::string, Value::Kind>;
 // and is woken when their results change.
 class BlockedCommand {
  public:
-  // The executor must outlive the command.
-  BlockedCommand(Executor* executor, uint64_t client, Validity validity, Job job, Resp version);
+  // The executor must outlive the command. since_ms: as from Batch::WaitingSinceMs.
+  BlockedCommand(Executor* executor, uint64_t client, Validity validity, Job job, Resp version,
+                 uint64_t since_ms);
 
   const Command& command() const { return command_; }
   size_t bytes() const { return bytes_; }
@@ -57,7 +58,7 @@ class BlockedCommand {
   const Resp version_;
   const Command& command_;
   const size_t bytes_;
-  const uint64_t created_ms_ = MonotonicMs();
+  const uint64_t since_ms_;
   std::atomic<uint64_t> until_ms_{0};
   std::atomic<bool> is_given_up_{false};
   std::atomic<bool> has_reply_{false};

@@ -40,6 +40,7 @@ void Session::Refuse() {
 
 void Session::Receive(absl::string_view bytes) {
   if (phase_ != Phase::kOpen) return;
+  if (!bytes.empty()) batch_.NoteInput();
   input_.Append(bytes);
   if (!client_.login.IsKnown() && input_.unparsed_bytes() > kUnauthenticatedInputBytesMax)
     Fail(absl::StrCat("more than ", kUnauthenticatedInputBytesMax,
@@ -68,7 +69,7 @@ bool Session::AwaitsWrites() const {
 
 // Early enough to notice the end of the input before the batch counts as late. REQUIRES: AwaitsWrites.
 uint64_t Session::ReadOnAtMs() const {
-  return batch_.waiting_since_ms() + kClosedClientWaitMs / 2;
+  return batch_.WaitingSinceMs() + kClosedClientWaitMs / 2;
 }
 
 void Session::WakeAt(uint64_t ms) {
@@ -296,10 +297,10 @@ void Session::AwaitBatch() {
 }
 
 void Session::AwaitElements(Job&& job) {
-  if (batch_.has_client_left()) return Drain();
+  if (batch_.HasClientLeft()) return Drain();
   BlockedClients* const clients = job.IsReadOnlyUser() ? &hub_->blocked_readers : &hub_->blocked_clients;
-  const auto command =
-      std::make_shared<BlockedCommand>(&hub_->executor, id_, validity_, std::move(job), client_.version);
+  const auto command = std::make_shared<BlockedCommand>(&hub_->executor, id_, validity_, std::move(job),
+                                                        client_.version, batch_.WaitingSinceMs());
   Await(ForElements{clients, command});
   clients->Begin(command);
 }

@@ -9,7 +9,6 @@
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/value/limits.h"
 #include "services/kv/server/codec/codec.h"
 
 namespace lamppost::kv {
@@ -26,24 +25,39 @@ bool ListsNames(const Descriptor* type) {
          type == v1::Elements::descriptor();
 }
 
-// Whether this message can contain such lists. None of these types contains itself.
-bool LeadsToNames(const Descriptor* type) {
-  return ListsNames(type) || type == v1::WriteOperation::descriptor() ||
-         type == v1::LoadOperation::descriptor();
+// Whether this message is the whole map or set of a Put.
+bool ListsElements(const Descriptor* type) {
+  return type == v1::MapValue::descriptor() || type == v1::SetValue::descriptor();
+}
+
+// Whether this message can contain such lists. No entry of a map is read, so the depth is limited.
+bool LeadsToLists(const Descriptor* type) {
+  return ListsNames(type) || ListsElements(type) || type == v1::WriteOperation::descriptor() ||
+         type == v1::LoadOperation::descriptor() || type == v1::PutOperation::descriptor() ||
+         type == v1::Value::descriptor();
 }
 
 // Reads protobuf's wire format: https://protobuf.dev/programming-guides/encoding/
 class EntryCounter {
  public:
-  explicit EntryCounter(CodedInputStream* in) : in_(*in) {}
+  EntryCounter(CodedInputStream* in, uint64_t command_bytes_max)
+      : in_(*in), command_bytes_max_(command_bytes_max) {}
 
-  bool has_too_many_operations() const { return operations_ > kOperationsMax; }
-  bool has_too_many_names() const { return names_ > kNamesMax; }
+  // The first limit that the entries so far exceed.
+  absl::Status CheckCounts() const {
+    if (operations_ > kOperationsMax) {
+      return InvalidInput(reasons::kBatchTooLarge, absl::StrCat("the batch has more than the allowed ",
+                                                                kOperationsMax, " operations; split it"));
+    }
+    if (names_ > kNamesMax) return TooManyNames();
+    return elements_ * VersionMemoryBytes(0, 0) > command_bytes_max_ ? CommandTooLarge(command_bytes_max_)
+                                                                     : absl::OkStatus();
+  }
 
   // Reads the fields of a message. Returns false as soon as one is malformed, or a limit is exceeded.
   bool ReadMessage(const Descriptor* type) {
     while (const uint32_t tag = in_.ReadTag()) {
-      if (!ReadField(type, tag) || has_too_many_operations() || has_too_many_names()) return false;
+      if (!ReadField(type, tag) || !CheckCounts().ok()) return false;
     }
     return true;
   }
@@ -74,7 +88,8 @@ class EntryCounter {
     if (field == nullptr) return in_.Skip(bytes);
     if (field->message_type() == v1::WriteOperation::descriptor()) ++operations_;
     if (field->is_repeated() && ListsNames(field->containing_type())) ++names_;
-    if (!LeadsToNames(field->message_type())) return in_.Skip(bytes);
+    if (ListsElements(field->containing_type())) ++elements_;
+    if (!LeadsToLists(field->message_type())) return in_.Skip(bytes);
     const CodedInputStream::Limit outer = in_.PushLimit(bytes);
     const bool is_read = ReadMessage(field->message_type());
     in_.PopLimit(outer);
@@ -82,24 +97,22 @@ class EntryCounter {
   }
 
   CodedInputStream& in_;
+  const uint64_t command_bytes_max_;
   size_t operations_ = 0;
   size_t names_ = 0;
+  uint64_t elements_ = 0;
 };
 
 }  // namespace
 
-absl::Status ScreenBatch(const Descriptor* type, const grpc::ByteBuffer& request) {
+absl::Status BatchScreen::Check(const Descriptor* type, const grpc::ByteBuffer& request) const {
   if (request.Length() <= kUnscreenedBytesMax) return absl::OkStatus();
   grpc::ByteBuffer own(request);  // Shares the slices.
   grpc::ProtoBufferReader reader(&own);
   CodedInputStream in(&reader);
-  EntryCounter counter(&in);
+  EntryCounter counter(&in, command_bytes_max_);
   counter.ReadMessage(type);
-  if (counter.has_too_many_operations()) {
-    return InvalidInput(reasons::kBatchTooLarge, absl::StrCat("the batch has more than the allowed ",
-                                                              kOperationsMax, " operations; split it"));
-  }
-  return counter.has_too_many_names() ? TooManyNames() : absl::OkStatus();
+  return counter.CheckCounts();
 }
 
 }  // namespace lamppost::kv

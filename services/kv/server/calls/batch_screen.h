@@ -12,18 +12,31 @@
 #include <grpcpp/support/byte_buffer.h>
 
 #include <cstddef>
+#include <cstdint>
 
 #include "absl/status/status.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
 
-// A request of at most this size is cheap enough to parse, so it passes unread.
-inline constexpr size_t kUnscreenedBytesMax = size_t{256} << 10;
+class BatchScreen {
+ public:
+  // A request of at most this size is cheap enough to parse, so it passes unread.
+  static constexpr size_t kUnscreenedBytesMax = size_t{256} << 10;
 
-// Counts the entries of a serialised request of this type. INVALID_ARGUMENT (BATCH_TOO_LARGE): it has more
-// than kOperationsMax operations, or names more than kNamesMax fields, members and elements. A malformed
-// request passes, so that the parser reports it.
-absl::Status ScreenBatch(const google::protobuf::Descriptor* type, const grpc::ByteBuffer& request);
+  // memory_bytes_max: as in ReplicatorOptions.
+  explicit BatchScreen(uint64_t memory_bytes_max = 0)
+      : command_bytes_max_(memory_bytes_max == 0 ? UINT64_MAX : CommandBytesMax(memory_bytes_max)) {}
+
+  // Counts the entries of a serialised request of this type. INVALID_ARGUMENT (BATCH_TOO_LARGE): it has more
+  // than kOperationsMax operations, its updates and loads have more than kNamesMax names, or its Puts have
+  // more fields and members than fit into the memory of a command. A malformed request passes, so that the
+  // parser reports it.
+  absl::Status Check(const google::protobuf::Descriptor* type, const grpc::ByteBuffer& request) const;
+
+ private:
+  uint64_t command_bytes_max_;
+};
 
 }  // namespace lamppost::kv
 

@@ -12,17 +12,19 @@
 namespace lamppost::kv {
 namespace {
 
+constexpr uint64_t kScreenMemoryBytes = uint64_t{64} << 20;
+
 // Returns the reason of the error, or an empty string.
 std::string ScreenBytes(const google::protobuf::Descriptor* type, const std::string& bytes) {
   const grpc::Slice slice(bytes);
-  return ErrorReason(ScreenBatch(type, grpc::ByteBuffer(&slice, 1)));
+  return ErrorReason(BatchScreen(kScreenMemoryBytes).Check(type, grpc::ByteBuffer(&slice, 1)));
 }
 
 // Makes the request large enough to be screened.
 template <typename Request>
 std::string ScreenRequest(Request request) {
   request.mutable_clock()->set_counter(1);
-  request.mutable_clock()->set_node_id(std::string(kUnscreenedBytesMax, 'n'));
+  request.mutable_clock()->set_node_id(std::string(BatchScreen::kUnscreenedBytesMax, 'n'));
   return ScreenBytes(Request::descriptor(), request.SerializeAsString());
 }
 
@@ -71,10 +73,27 @@ TEST(BatchScreenTest, LimitsTheNamesOfASingleUpdate) {
   EXPECT_EQ(ScreenRequest(set), "BATCH_TOO_LARGE");
 }
 
+TEST(BatchScreenTest, LimitsTheElementsOfPutsByTheMemory) {
+  v1::PutRequest put;
+  for (uint64_t i = CommandBytesMax(kScreenMemoryBytes) / VersionMemoryBytes(0, 0); i > 0; --i)
+    put.mutable_value()->mutable_set()->add_members("member");
+  EXPECT_EQ(ScreenRequest(put), "");
+  v1::WriteRequest write;
+  *write.add_operations()->mutable_put()->mutable_value() = put.value();
+  (*write.add_operations()->mutable_put()->mutable_value()->mutable_map()->mutable_fields())["field"]
+      .set_text("v");
+  EXPECT_EQ(ScreenRequest(write), "BATCH_TOO_LARGE");
+  put.mutable_value()->mutable_set()->add_members("member");
+  EXPECT_EQ(ScreenRequest(put), "BATCH_TOO_LARGE");
+}
+
 TEST(BatchScreenTest, LeavesMalformedRequestsToTheParser) {
   for (const char byte : {'\x00', '\x0b', '\x12', '\xff'})
-    EXPECT_EQ(ScreenBytes(v1::PutRequest::descriptor(), std::string(2 * kUnscreenedBytesMax, byte)), "");
-  const std::string truncated = "\x12\xff\xff\xff\x07" + std::string(2 * kUnscreenedBytesMax, '\x78');
+    EXPECT_EQ(
+        ScreenBytes(v1::PutRequest::descriptor(), std::string(2 * BatchScreen::kUnscreenedBytesMax, byte)),
+        "");
+  const std::string truncated =
+      "\x12\xff\xff\xff\x07" + std::string(2 * BatchScreen::kUnscreenedBytesMax, '\x78');
   EXPECT_EQ(ScreenBytes(v1::WriteRequest::descriptor(), truncated), "");
 }
 

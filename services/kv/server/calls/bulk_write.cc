@@ -10,7 +10,6 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/driver/driver.h"
-#include "services/kv/server/calls/batch_screen.h"
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/calls/witness_record.h"
@@ -73,7 +72,8 @@ void BulkStream::OnReadDone(bool ok) {
     return EndWith(absl::OkStatus());  // The client has finished writing.
   }
   if (absl::Status denied = authorizer_.Check(); !denied.ok()) return EndWith(denied);
-  if (absl::Status status = ScreenBatch(v1::BulkWriteRequest::descriptor(), in_); !status.ok())
+  if (absl::Status status = node_context_->screen().Check(v1::BulkWriteRequest::descriptor(), in_);
+      !status.ok())
     return EndWith(status);
   if (absl::Status status = ParseMessage(in_, &request_); !status.ok()) return EndWith(status);
   in_.Clear();

@@ -29,7 +29,6 @@
 #include "services/common/clock_proto.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/server/calls/batch_screen.h"
 #include "services/kv/server/calls/bulk_write.h"
 #include "services/kv/server/calls/call_queue.h"
 #include "services/kv/server/calls/node_context.h"
@@ -363,7 +362,7 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
                    });
   };
   return OpenCall<Request, Response>(node_context, context, in, out, right, [&](std::unique_ptr<Call> call) {
-    if (absl::Status status = ScreenBatch(Request::descriptor(), *in); !status.ok())
+    if (absl::Status status = node_context->screen().Check(Request::descriptor(), *in); !status.ok())
       return Call::Fail(std::move(call), status);
     AdmitCall(node_context, std::move(call), handle, HighestCounter());
   });

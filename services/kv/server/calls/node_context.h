@@ -19,6 +19,7 @@
 #include "services/kv/driver/outbox.h"
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/server/calls/active_pairs.h"
+#include "services/kv/server/calls/batch_screen.h"
 #include "services/kv/server/calls/proxy.h"
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/calls/witness_record.h"
@@ -32,18 +33,20 @@ namespace lamppost::kv {
 class NodeContext : public CallContext {
  public:
   // All must outlive this object.
-  NodeContext(std::string node_id, LamportClock* clock, Driver* driver)
+  NodeContext(std::string node_id, LamportClock* clock, Driver* driver, BatchScreen screen = BatchScreen())
       : CallContext(node_id, clock,
                     [driver](uint64_t counter, std::function<void(absl::Status)> next) {
                       driver->ReserveThen(counter, std::move(next));
                     }),
         own_id_(std::move(node_id)),
         driver_(driver),
+        screen_(screen),
         sessions_(driver->published()),
-        proxy_(driver->has_failover() ? std::make_unique<Proxy>(this) : nullptr) {}
+        proxy_(driver->has_failover() ? std::make_unique<Proxy>(this, screen) : nullptr) {}
 
   const std::string& node_id() const { return own_id_; }
   Driver* driver() const { return driver_; }
+  const BatchScreen& screen() const { return screen_; }
   // Errors as for CheckState. A node that is behind answers gRPC clients, which have sessions for that case,
   // unless its full disk keeps it from catching up.
   absl::Status CheckReadable(Need need = Need::kValues) const {
@@ -86,6 +89,7 @@ class NodeContext : public CallContext {
  private:
   const std::string own_id_;
   Driver* const driver_;
+  const BatchScreen screen_;
   SessionGate sessions_;
   const std::unique_ptr<Proxy> proxy_;
   Ingress* ingress_ = nullptr;

@@ -18,7 +18,6 @@
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/protocol_version.h"
 #include "services/kv/driver/driver.h"
-#include "services/kv/server/calls/batch_screen.h"
 
 namespace lamppost::kv {
 namespace {
@@ -133,7 +132,7 @@ class Proxy::Call : public std::enable_shared_from_this<Call> {
 
   // The primary would reject the same requests, but their bytes would delay the calls of other clients.
   absl::Status Screen(const Bytes& request) const {
-    return ScreenBatch(method_.descriptor->input_type(), request);
+    return proxy_->screen_.Check(method_.descriptor->input_type(), request);
   }
 
   grpc::GenericStub Stub() const { return grpc::GenericStub(slot_.connection->channel); }
@@ -448,7 +447,7 @@ class Proxy::BidiStream : public Stream<grpc::ServerBidiReactor<Bytes, Bytes>> {
   Bytes in_;
 };
 
-Proxy::Proxy(CallContext* call_context) : call_context_(call_context) {
+Proxy::Proxy(CallContext* call_context, BatchScreen screen) : call_context_(call_context), screen_(screen) {
   for (const char* name : {v1::KvService::service_full_name(), v1::AdminService::service_full_name()}) {
     const auto* const service = google::protobuf::DescriptorPool::generated_pool()->FindServiceByName(name);
     for (int i = 0; i < service->method_count(); ++i) {

@@ -39,6 +39,7 @@
 #include "absl/synchronization/mutex.h"
 #include "grpcpp/grpcpp.h"
 #include "services/kv/core/failover/route.h"
+#include "services/kv/server/calls/batch_screen.h"
 #include "services/server/grpc/call_context.h"
 
 namespace lamppost::kv {
@@ -74,7 +75,7 @@ class Proxy {
   static constexpr size_t kConnectionsMax = 64;
 
   // The context must outlive the proxy, and the proxy all calls.
-  explicit Proxy(CallContext* call_context);
+  explicit Proxy(CallContext* call_context, BatchScreen screen = BatchScreen());
 
   // Call it after each change of the route. Until then, all calls run here.
   void Follow(const Route& route, PrimaryLink link);
@@ -119,6 +120,7 @@ class Proxy {
   std::vector<std::shared_ptr<Call>> calls() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   CallContext* const call_context_;
+  const BatchScreen screen_;
   absl::flat_hash_map<const Descriptor*, Method> methods_;  // Constant after the constructor.
   std::atomic<bool> is_replica_{false};
 
