@@ -91,7 +91,7 @@ TEST_F(ThreadsTest, ReadsAndScansSeeWholeTransactions) {
                                " v\nSCAN 0 COUNT 2\nEXEC\nWAIT 0 0\n"));
       scanner.Send("SCAN 0 COUNT 3\nINFO\n");
     }
-    writer.EndInput();
+    // The writer stays, because a client that has left gets no late transaction that reads and writes.
     scanner.EndInput();
   }
   TestClient reader(node);
@@ -99,7 +99,9 @@ TEST_F(ThreadsTest, ReadsAndScansSeeWholeTransactions) {
     const std::string both =
         Call(&reader, "WATCH a\nUNWATCH\nHGETALL h7\nMGET a b\n").substr(sizeof("*2\r\n") - 1);
     EXPECT_EQ(both.substr(0, both.size() / 2), both.substr(both.size() / 2));
-    return std::ranges::all_of(clients, &TestClient::IsClosed);
+    return std::ranges::all_of(clients, [](const TestClient& client) {
+      return client.IsClosed() || client.replies().size() == 7 * kRounds;
+    });
   });
   EXPECT_EQ(Call(&reader, "INCRBY a 0\n"), Integer(kClients * kRounds));
   EXPECT_EQ(Call(&reader, "DBSIZE\n"), Integer(2 + kRounds));
