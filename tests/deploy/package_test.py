@@ -156,6 +156,23 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(self.host.ask("systemctl is-active lamppost-kv@C").strip(), "inactive")
         self.assertEqual(self.host.run("lamppost get x").strip(), "10")
 
+    def test_upgrade_checks_each_unit_with_its_own_user_and_arguments(self):
+        self.install()
+        for port, name in enumerate("ABC", 8000):
+            self.start_node(name, f"LAMPPOST_KV_PORT={port}\n")
+        self.host.run("lamppost secret new >/etc/lamppost/secret && chmod 600 /etc/lamppost/secret")
+        self.host.write("/etc/lamppost/kv-A.env", NODE + "LAMPPOST_KV_SECRET_FILE=/etc/lamppost/secret\n")
+        self.addCleanup(self.host.run, "rm -r /etc/systemd/system/lamppost-kv@B.service.d")
+        self.host.write("/etc/systemd/system/lamppost-kv@B.service.d/override.conf",
+                        "[Service]\nExecStart=\nExecStart=/usr/bin/lamppost-kv --id %i \\\n  --listen 0.0.0.0\n")
+        show_pids = "systemctl show -P MainPID lamppost-kv@{A,B,C}"
+        before = self.host.run(show_pids).split()
+        output = self.host.run(f"dpkg -i {NEWER}")
+        self.assertRegex(output, "(?s)secret: .*Permission denied.*lamppost-kv@A.service still runs the old release"
+                                 ".*--listen 0.0.0.0 would.*lamppost-kv@B.service still runs the old release")
+        self.assertEqual([old == new for old, new in zip(before, self.host.run(show_pids).split())], [True, True, False])
+        self.assertEqual(self.host.run("systemctl show -P CanReload lamppost-kv@{A,B,C}").split(), ["no"] * 3)
+
     def test_remove_keeps_data_and_purge_deletes_it(self):
         self.install()
         self.start_node()
