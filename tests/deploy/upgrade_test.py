@@ -25,6 +25,7 @@ from tests.support.servers import RedisNode, make_primary
 
 # Each client finishes this many rounds in every mix of versions, and during every fault.
 ROUNDS_PER_STEP = 3
+LOCK_NOT_ACQUIRED = 75
 
 
 class PythonClient:
@@ -158,17 +159,20 @@ class Writer(Load):
 
 
 class LockHolder(Load):
-    """Fails if another holder of the lock has created `marker`, and has not yet removed it."""
+    """Notes each of its fencing tokens in folder/tokens. Fails if it meets another holder, by folder/held."""
 
-    def __init__(self, name, nodes, programs, marker):
+    SCRIPT = 'cd "$0" && mkdir held && echo $LAMPPOST_LOCK_TOKEN >>tokens && sleep 0.05 && rmdir held'
+
+    def __init__(self, name, programs, lock_command, folder):
         super().__init__(name)
         self.programs = programs
-        self.words = ["--node", ",".join(node.address for node in nodes), "lock", "lock", "--", "sh", "-c",
-                      'mkdir "$0" && sleep 0.05 && rmdir "$0"', marker]
+        self.words = [*lock_command, "lock", "--", "sh", "-c", self.SCRIPT, folder]
+        self.grants = 0
 
     def run_round(self, number):
         try:
             self.programs.run(*self.words)
+            self.grants += 1
         except AssertionError as failure:
             if "upgrade the nodes" not in str(failure):  # The nodes of 1.1 have no calls for locks.
                 raise
@@ -189,6 +193,30 @@ class Caller(Load):
         for request_id in self.request_id(number), self.request_id(number // 2):
             result = self.call(request_id)
             assert result == request_id, f"{request_id} has the result {result}"
+
+    def request_ids(self):
+        return map(self.request_id, range(self.rounds))
+
+
+class Detacher(Load):
+    """Keeps detached calls in a queue, so that a restart finds calls that a server has accepted but not yet run."""
+
+    def __init__(self, name, client):
+        super().__init__(name)
+        self.client = client
+
+    def ids_of(self, number):
+        return [f"{self.name}-{number}-{place}" for place in range(4)]
+
+    def run_round(self, number):
+        for request_id in self.ids_of(number):
+            self.client.start_call("serial", request_id=request_id)
+        for request_id in self.ids_of(number):
+            status = self.client.get_call(request_id, wait_s=TIMEOUT_S)
+            assert status.result == request_id, f"{request_id} has the status {status}"
+
+    def request_ids(self):
+        return itertools.chain.from_iterable(map(self.ids_of, range(self.rounds)))
 
 
 class Retrier(Load):
@@ -239,7 +267,15 @@ class MixedVersionsTest(unittest.TestCase):
         load.start()
         self.addCleanup(load.end)
 
+    def check_settings(self, server):
+        """Returns the result of the new program's --check, with the options of the server."""
+        words = [self.new.kv if isinstance(server, Node) else self.new.rpc, *server.command()[1:], "--check"]
+        return subprocess.run(list(map(str, words)), capture_output=True, text=True, check=False)
+
     def replace(self, server, programs):
+        if programs is self.new:
+            result = self.check_settings(server)
+            self.assertEqual(result.returncode, 0, result.stderr)
         server.stop()
         server.programs = programs
         start(server)
@@ -267,42 +303,56 @@ class FunctionsTest(MixedVersionsTest):
         self.runs = self.folder / "runs"
         script = f'''echo $LAMPPOST_REQUEST_ID >>{self.runs}; sleep 0.1; printf '"%s"' $LAMPPOST_REQUEST_ID'''
         (self.folder / "functions").mkdir()
-        (self.folder / "functions/note.json").write_text(json.dumps({"name": "note", "command": ["sh", "-c", script]}))
+        for name, limits in ("note", {}), ("serial", {"concurrency_max": 1}):
+            manifest = {"name": name, "command": ["sh", "-c", script], **limits}
+            (self.folder / f"functions/{name}.json").write_text(json.dumps(manifest))
 
     def serve(self, *options):
         return self.launch(FunctionServer("--functions-dir", self.folder / "functions", *options, programs=self.old))
 
-    def test_servers_that_share_etcd(self):
+    def test_servers_that_share_etcd_all_stop_before_the_first_new_one_starts(self):
         etcd = self.launch(Etcd())
-        self.upgrade_and_downgrade([self.serve("--request-store", f"etcd://{etcd.address}/test") for _ in range(2)])
+        servers = [self.serve("--request-store", f"etcd://{etcd.address}/test") for _ in range(2)]
+        self.start_loads(servers)
+        self.assertIn("a server of an earlier release still uses it", self.check_settings(servers[0]).stderr)
+        self.wait_for_progress()
+        for server in servers:
+            server.stop()
+        for server in servers:
+            result = self.check_settings(server)
+            self.assertEqual(result.returncode, 0, result.stderr)
+            server.programs = self.new
+            start(server)
+            self.wait_for_progress()
+        self.check_runs()
+
+        servers[0].stop()
+        servers[0].programs = self.old
+        self.assertEqual(servers[0].start().process.wait(TIMEOUT_S), 1)
+        self.assertIn("FORMAT_UNKNOWN", servers[0].log())
 
     def test_server_with_a_local_store(self):
-        self.upgrade_and_downgrade([self.serve()])
-
-    def test_old_server_names_the_release_that_a_new_call_needs(self):
         server = self.serve()
-        server.cli("call", "note", "--request-id", "done")
-        for words in ["call", "note", "--detach"], ["cancel", "done"]:
-            result = subprocess.run([self.new.cli, "--server", server.address, *words], capture_output=True, text=True,
-                                    check=False)
-            self.assertNotEqual(result.returncode, 0)
-            self.assertIn("1.1 or later", result.stderr)
-        self.assertEqual(self.runs.read_text().split(), ["done"])
+        self.start_loads([server])
+        for programs in self.new, self.old:
+            self.replace(server, programs)
+            self.wait_for_progress()
+        self.check_runs()
 
-    def upgrade_and_downgrade(self, servers):
+    def check_runs(self):
+        self.end_loads()
+        self.assertCountEqual(self.runs.read_text().split(),
+                              [request_id for load in self.loads for request_id in load.request_ids()])
+
+    def start_loads(self, servers):
         for index in range(len(servers)):
             self.start_callers(index, ",".join(server.address for server in servers[index:] + servers[:index]))
         self.wait_for_progress()
-        for programs, server in itertools.product([self.new, self.old], servers):
-            self.replace(server, programs)
-            self.wait_for_progress()
-        self.end_loads()
-        self.assertCountEqual(self.runs.read_text().split(),
-                              [caller.request_id(number) for caller in self.loads for number in range(caller.rounds)])
 
     def start_callers(self, index, addresses):
         client = self.enterContext(lamppost.Client(servers=addresses, timeout_s=TIMEOUT_S))
         self.add_load(Caller(f"python-{index}", lambda request_id: client.call("note", request_id=request_id)))
+        self.add_load(Detacher(f"detached-{index}", client))
         for age, programs in self.versions.items():
             def call(request_id, programs=programs):
                 return programs.run("--server", addresses, "call", "note", "--request-id", request_id).strip('"\n')
@@ -311,15 +361,17 @@ class FunctionsTest(MixedVersionsTest):
 
 
 class NodesTest(MixedVersionsTest):
-    def test_pair(self):
-        self.start_nodes("AB", RedisNode)
+    def test_pair_without_a_witness(self):
+        self.start_pair(lock_options=["--allow-inexact"])  # Such a pair of 1.1 can have split brain.
         self.start_redis_writers()
-        self.upgrade_and_downgrade(self.nodes)
+        with self.lasting_lock():
+            self.upgrade_and_downgrade(self.nodes)
 
     def test_pair_with_a_witness(self):
         witness = self.start_pair_with_witness()
         self.start_redis_writers()
-        self.upgrade_and_downgrade([*self.nodes, witness])
+        with self.lasting_lock():
+            self.upgrade_and_downgrade([*self.nodes, witness])
 
     def test_cluster(self):
         self.start_nodes("ABC", Node)
@@ -338,6 +390,15 @@ class NodesTest(MixedVersionsTest):
         with self.hang(witness):
             self.wait_for_progress()
         self.check_writes()
+
+    @contextlib.contextmanager
+    def lasting_lock(self):
+        """An old client holds one lock all the time, and fails if it loses that lock."""
+        words = [self.old.cli, *self.lock_command, "lock-lasting", "--", "sh", "-c", "echo held; cat"]
+        with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
+            self.assertEqual(holder.stdout.readline(), "held\n")
+            yield
+        self.assertEqual(holder.returncode, 0)
 
     @contextlib.contextmanager
     def crash(self, server):
@@ -370,14 +431,18 @@ class NodesTest(MixedVersionsTest):
 
     def start_pair_with_witness(self, *options):
         witness = self.launch(Node("W", "--as-witness", programs=self.old))
-        self.start_nodes("AB", RedisNode, "--witness", witness.address, *options)
+        self.start_pair("--witness", witness.address, *options)
+        return witness
+
+    def start_pair(self, *options, lock_options=()):
+        self.start_nodes("AB", RedisNode, *options)
         self.wait_until_healthy()
+        self.lock_command = ["--node", ",".join(node.address for node in self.nodes), "lock", *lock_options]
         for age, programs in self.versions.items():
-            self.add_load(LockHolder(f"{age}-lock", self.nodes, programs, self.folder / "held"))
+            self.add_load(LockHolder(f"{age}-lock", programs, self.lock_command, self.folder))
         for new_id in uuid.uuid4, uuid.uuid7:
             client = self.enterContext(lamppost.Client([node.address for node in self.nodes], timeout_s=TIMEOUT_S))
             self.add_load(Retrier(new_id.__name__, client, new_id))
-        return witness
 
     def start_redis_writers(self):
         for nodes in self.rotations():
@@ -407,9 +472,24 @@ class NodesTest(MixedVersionsTest):
         self.wait_for_progress()
         for node in self.nodes:
             node.cli("del", "never written", "--replicas", len(self.nodes))
+        if self.loads_of(LockHolder) and all(node.programs is self.new for node in self.nodes):
+            self.wait_for_grants()
+
+    def wait_for_grants(self):
+        """New nodes grant locks to the clients of both versions, and respect the lasting lock."""
+        self.new.run(*self.lock_command, "lock-lasting", "--no-wait", "--", "true", exit_codes=[LOCK_NOT_ACQUIRED])
+        for holder, grants in [(holder, holder.grants) for holder in self.loads_of(LockHolder)]:
+            wait_for(f"{holder.name} to get the lock", lambda: holder.failure or holder.grants > grants)
+        self.assert_no_request_has_failed()
+
+    def loads_of(self, kind):
+        return [load for load in self.loads if isinstance(load, kind)]
 
     def check_writes(self):
         self.end_loads()
+        if self.loads_of(LockHolder):
+            tokens = list(map(int, (self.folder / "tokens").read_text().split()))
+            self.assertEqual(tokens, sorted(set(tokens)))
         wait_until_equal(*self.nodes)
         for node in self.nodes:
             self.assert_has_acknowledged_writes(node)
@@ -418,8 +498,8 @@ class NodesTest(MixedVersionsTest):
         with lamppost.Client([node.address], timeout_s=TIMEOUT_S) as client:
             stored = {entry.key: as_text(entry.value) for entry in client.scan()
                       if not entry.key.startswith(("lock", "lamppost/"))}
-        expected = acknowledged_by([load for load in self.loads if isinstance(load, Writer)])
-        expected |= {load.name: str(load.rounds) for load in self.loads if isinstance(load, Retrier)}
+        expected = acknowledged_by(self.loads_of(Writer))
+        expected |= {load.name: str(load.rounds) for load in self.loads_of(Retrier)}
         differences = {key: (expected.get(key), stored.get(key)) for key in expected.keys() | stored.keys()
                        if expected.get(key) != stored.get(key)}
         self.assertFalse(differences, f"keys with their expected and their stored value on {node.id}")

@@ -3,9 +3,10 @@
 #
 # usage: ./run upgrade OLD_PACKAGE
 # Starts pairs, a cluster and function servers from OLD_PACKAGE, a Debian package or a tar archive. Replaces one server
-# after the other with this checkout's package (or with $PACKAGE), and then downgrades. No request of the old and new
-# clients may fail, every node must have every acknowledged write, and no function may run twice. A pair with one node of
-# each version must survive crashes, hangs and partitions. Installs neither package on this machine.
+# after the other with this checkout's package (or with $PACKAGE), and then downgrades. Function servers that share
+# etcd are replaced together, and not downgraded. No request of the old and new clients may fail, every node must have
+# every acknowledged write, no lock may have two holders, and no function may run twice. A pair with one node of each
+# version must survive crashes, hangs and partitions. Installs neither package on this machine.
 # To upgrade test hosts with apt, run: OLD_PACKAGE=FILE.deb ./run hosts package_upgrade_test
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
