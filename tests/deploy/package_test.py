@@ -170,7 +170,8 @@ class PackageTest(unittest.TestCase):
         output = self.host.run(f"dpkg -i {NEWER}")
         self.assertRegex(output, "(?s)secret: .*Permission denied.*lamppost-kv@A.service still runs the old release"
                                  ".*--listen 0.0.0.0 would.*lamppost-kv@B.service still runs the old release")
-        self.assertEqual([old == new for old, new in zip(before, self.host.run(show_pids).split())], [True, True, False])
+        after = self.host.run(show_pids).split()
+        self.assertEqual([old == new for old, new in zip(before, after)], [True, True, False])
         self.assertEqual(self.host.run("systemctl show -P CanReload lamppost-kv@{A,B,C}").split(), ["no"] * 3)
 
     def test_remove_keeps_data_and_purge_deletes_it(self):

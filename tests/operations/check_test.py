@@ -22,7 +22,8 @@ def state_of(folder):
 class CheckTest(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(temporary_folder())
-        PROGRAMS.run("tls", "init", self.folder / "tls", "node/A", "node/B", "server/rpc", "user/alice=read")
+        servers = [f"{name}=localhost" for name in ("node/A", "node/B", "server/rpc")]
+        PROGRAMS.run("tls", "init", self.folder / "tls", *servers, "user/alice=read")
         (self.folder / "secret").write_text(PROGRAMS.run("secret", "new"))
         (self.folder / "witness").write_text(PROGRAMS.run("secret", "witness", self.folder / "secret"))
         (self.folder / "wrong").write_text("wrong\n")
