@@ -156,12 +156,20 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(self.host.ask("systemctl is-active lamppost-kv@C").strip(), "inactive")
         self.assertEqual(self.host.run("lamppost get x").strip(), "10")
 
-    def test_upgrade_checks_each_unit_with_its_own_user_and_arguments(self):
+    def test_upgrade_checks_each_unit_with_its_own_user_arguments_and_credentials(self):
         self.install()
         for port, name in enumerate("ABC", 8000):
             self.start_node(name, f"LAMPPOST_KV_PORT={port}\n")
         self.host.run("lamppost secret new >/etc/lamppost/secret && chmod 600 /etc/lamppost/secret")
         self.host.write("/etc/lamppost/kv-A.env", NODE + "LAMPPOST_KV_SECRET_FILE=/etc/lamppost/secret\n")
+        tls = "/etc/lamppost/tls"
+        self.host.run(f"""set -e
+            lamppost tls init /etc/lamppost/ca node/C=localhost
+            install -D -m 644 -t {tls} /etc/lamppost/ca/{{ca,node-C}}.crt
+            install -m 600 /etc/lamppost/ca/node-C.key {tls}/kv-C.key
+            printf 'LAMPPOST_KV_TLS_%s\\n' CA={tls}/ca.crt CERT={tls}/node-C.crt \\
+              KEY=/run/credentials/lamppost-kv@C.service/tls.key >>/etc/lamppost/kv-C.env
+            systemctl restart lamppost-kv@C""")
         self.addCleanup(self.host.run, "rm -r /etc/systemd/system/lamppost-kv@B.service.d")
         self.host.write("/etc/systemd/system/lamppost-kv@B.service.d/override.conf",
                         "[Service]\nExecStart=\nExecStart=/usr/bin/lamppost-kv --id %i \\\n  --listen 0.0.0.0\n")
