@@ -1,19 +1,23 @@
 // Connects the page to a real cluster through `lamppost console`.
 //
-// The page knows a cluster only through four functions: `run` takes commands, `read` returns the state, `draw` returns the
-// diagram, and `prepare` begins a lesson. The other public functions serve the views that only a real cluster has.
+// The page knows a cluster only through three functions: `run` takes commands, `read` returns the state, and `draw` returns
+// the diagram. The other public functions serve the views that only a real cluster has. errors.js describes the errors.
 //
 // During a failure, any call can block until its deadline. So `read` waits only briefly, and only for the status of the
 // nodes. It reads keys and conflicts in the background, and marks every part of the state whose response is late.
+import { tokenOfAddress } from './address.js';
 import { remembered } from './elements.js';
-import { witnessesOf } from './health.js';
+import { consoleDown, failureOf, refusedByConsole } from './errors.js';
+import { statusDespiteDelays } from './health.js';
 import {
   answering,
   describeFault,
   identityOf,
   isPair,
+  isSameVersion,
   isStale,
   listOf,
+  presentOf,
   protoDurationOf,
   SAMPLED_INTERVAL_MS,
   serving,
@@ -29,8 +33,6 @@ const CONFLICTS_MAX = 20;
 const NOTES_MAX = 200;
 const MEMBERS_INTERVAL_MS = 10_000;
 const TIMEOUT_MS = 3000;
-const SLOW_MS = 500;
-const SLOW_PAUSE_FACTOR = 5;
 const STATUS_WAIT_MS = 400; // How long `read` waits for the status of a node.
 const LATE_MS = 1000; // If a response takes longer, the previous response no longer counts as current.
 // A browser opens only six connections to the console. The other two stay free for the status and the verdict.
@@ -64,6 +66,20 @@ const OPTIONS = {
 };
 const requestOf = (options) =>
   Object.assign({}, ...options.map((word) => OPTIONS[word] ?? { ttl: `${word.replace('ttl=', '') / 1000}s` }));
+
+// Returns the condition that the key is still as in this entry.
+export const conditionOf = ({ value, version }) => (value ? { version } : { exists: false });
+
+const changeOf = (node, key) =>
+  Object.assign(
+    new Error(`Nothing was changed, because ${node} has a newer value of ${shortened(key, 60)}. Review that value first.`),
+    { reason: 'CONDITION_FAILED' },
+  );
+
+// Returns a handler for the errors of a write with conditionOf.
+export const explainChange = (node, key) => (error) => {
+  throw error.reason === 'CONDITION_FAILED' ? changeOf(node, key) : error;
+};
 
 // Runs at most `count` tasks at a time. Further tasks wait, and start in the order of their arrival.
 class Limiter {
@@ -104,8 +120,8 @@ export class Backend {
   async open() {
     if (location.hash.startsWith('#once-')) history.replaceState(null, '', `#${await this.#post('token')}`);
     addEventListener('hashchange', () => location.reload());
-    if (sessionStorage.getItem('token') !== location.hash) sessionStorage.clear(); // This may be another cluster.
-    sessionStorage.setItem('token', location.hash);
+    if (sessionStorage.getItem('token') !== tokenOfAddress()) sessionStorage.clear(); // This may be another cluster.
+    sessionStorage.setItem('token', tokenOfAddress());
     this.#saved = remembered('cluster', { notes: [], faults: {}, session: undefined });
     await this.#readMembers();
     const { isReadOnly, nodes } = this.#state;
@@ -115,9 +131,11 @@ export class Backend {
   }
 
   // Runs a command, such as ['put', 'A', 'x', '1']; docs/labs/teaching.md lists them. * stands for all other nodes.
-  // ['resolve-all', 'A', 'user/'] keeps the current values of all keys with a prefix.
-  // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
-  async run(command) {
+  // `get` returns an entry, and `explain` an ExplainResponse.
+  //
+  // `seen` is what the page has shown: the {value, version} of the key, and for `resolve` also the {conflict}. With it,
+  // deleting the key or restoring a loser fails with the reason CONDITION_FAILED instead of destroying a newer value.
+  async run(command, seen) {
     const [verb, node, ...words] = withWholeVerb(command);
     const [key, text] = words;
     const write = (method, request) =>
@@ -132,7 +150,7 @@ export class Backend {
       case 'expire':
         return write('KvService/Expire', requestOf(words.slice(1)));
       case 'del':
-        return write('KvService/Delete');
+        return write('KvService/Delete', seen && { condition: conditionOf(seen) }).catch(explainChange(node, key));
       case 'map put':
         return write('KvService/UpdateMap', { put: { [text]: { text: words[2] } }, ...requestOf(words.slice(3)) });
       case 'map incr':
@@ -144,15 +162,12 @@ export class Backend {
       case 'set del':
         return write('KvService/UpdateSet', { remove: [text] });
       case 'resolve':
+        if (seen && text === 'loser') await this.#checkSeen(node, seen);
         return write('AdminService/ResolveConflict', {
           [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
           loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups,
           field: words[3]?.slice('field='.length),
         });
-      case 'resolve-all':
-        for (let hasMore = true; hasMore;)
-          ({ hasMore } = await write('AdminService/ResolveConflict', { key: '', prefix: key, keepWinner: true }));
-        return undefined;
       case 'get':
         return this.#get(node, key);
       case 'explain':
@@ -183,10 +198,6 @@ export class Backend {
     }
   }
 
-  prepare() {
-    return Promise.all([this.run(['session', 'off']), this.run(['mend'])]);
-  }
-
   // Returns the state (see state.js). One call at a time. The timeline passes {prefix, pinned}: the nodes are then
   // traced, and the state gets the pinned keys, and the first keys and conflicts with the prefix, in the background.
   async read(timeline) {
@@ -197,6 +208,7 @@ export class Backend {
     if (Date.now() > this.#membersAt + MEMBERS_INTERVAL_MS) this.#readMembers().catch(() => {});
     await this.#readNodes();
     if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
+    for (const node of answering(state)) node.status = statusDespiteDelays(state, node);
     state.verdict = await this.#postAtOnce(
       'verdict',
       state.nodes.map(({ address, error, status }) => (error ? { address, error } : { address, status })),
@@ -240,9 +252,19 @@ export class Backend {
     return this.#post(`servers/${index}/lamppost.rpc.v1.${method}`, request, timeoutMs, withExponents);
   }
 
+  // Returns what the key or element of a conflict holds now; see presentOf.
+  async readPresent(node, conflict) {
+    return presentOf(conflict, await this.call(node, 'AdminService/Explain', { key: conflict.key, field: conflict.field }));
+  }
+
   // Returns {text} or {error} for each id of --metrics.
   readMetrics() {
     return this.#post('metrics');
+  }
+
+  async #checkSeen(node, { conflict, version }) {
+    const present = await this.readPresent(node, conflict);
+    if (!present.isWinner && !(version && isSameVersion(version, present.version))) throw changeOf(node, conflict.key);
   }
 
   async #readMembers() {
@@ -277,10 +299,6 @@ export class Backend {
 
   async #readNode(node) {
     const { changed } = node;
-    const begin = performance.now();
-    const isDown = Boolean(node.error) && !node.isLate && witnessesOf(this.#state, node).length === 0;
-    if (isDown) node.notBefore = 0;
-    if (begin < node.notBefore) return;
     const call = (method) => this.#postAtOnce(`nodes/${node.id}/lamppost.kv.v1.${method}`);
     try {
       const status = await call('KvService/Status');
@@ -288,13 +306,9 @@ export class Backend {
       Object.assign(node, { status, faults, error: '', isConsoleDown: false });
       if (changed === node.changed) this.#noteFaults(node);
     } catch (error) {
-      Object.assign(node, { faults: [], error: error.message, isConsoleDown: error.isConsoleDown });
+      Object.assign(node, { faults: [], error: error.detail ?? error.message, isConsoleDown: error.isConsoleDown });
     }
     Object.assign(node, { isLate: false, awaitedSince: undefined });
-    // The status of an overloaded node is expensive, so asking again at once would add to its load.
-    const elapsedMs = Math.min(TIMEOUT_MS, performance.now() - begin);
-    if (!isDown && elapsedMs > (this.#state.isSampled ? SLOW_MS : TIMEOUT_MS - SLOW_MS))
-      node.notBefore = performance.now() + SLOW_PAUSE_FACTOR * elapsedMs;
   }
 
   // Changes whenever the keys and conflicts have to be read again.
@@ -451,19 +465,16 @@ export class Backend {
   async #postAtOnce(path, body = {}, timeoutMs = TIMEOUT_MS, toText = JSON.stringify) {
     const headers = {
       'content-type': 'application/json',
-      'x-lamppost-token': location.hash.slice(1),
+      'x-lamppost-token': tokenOfAddress(),
       'connect-timeout-ms': timeoutMs,
     };
-    const response = await fetch(path, { method: 'POST', headers, body: toText(body) }).catch(() => {
-      throw Object.assign(new Error('lamppost console is not responding. Restart it, and open its new address.'), {
-        isConsoleDown: true,
-      });
-    });
-    if (response.ok) return response.json();
-    if (response.headers.get('content-type') !== 'application/json') {
-      throw Object.assign(new Error(await response.text()), { isConsoleDown: response.status === 401 });
-    }
-    const { message, details } = await response.json();
-    throw Object.assign(new Error(message), { reason: details?.find((detail) => detail.debug?.reason)?.debug.reason });
+    const isDown = () => Promise.reject(consoleDown(path));
+    const response = await fetch(path, { method: 'POST', headers, body: toText(body) }).catch(isDown);
+    if (response.headers.get('content-type') !== 'application/json')
+      throw refusedByConsole(response.status, await response.text().catch(isDown));
+    const answer = await response.json().catch(isDown);
+    if (response.ok) return answer;
+    const [kind, id] = path.split('/');
+    throw failureOf(kind === 'servers' ? `The function server ${this.servers[id]}` : id, path, answer);
   }
 }

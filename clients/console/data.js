@@ -1,5 +1,6 @@
 // The keys with a column for each node, the conflict ledger, and the explanation of a key.
-import { button, byId, chip, hint, make, row, table } from './elements.js';
+import { button, byId, chip, expandable, hint, make, row, table } from './elements.js';
+import { describeRace } from './race.js';
 import {
   answering,
   counterOf,
@@ -14,13 +15,17 @@ import {
   newestOf,
   openConflictsOf,
   parseDuration,
+  resolutionOf,
   shortened,
   textOf,
   timeLeftOf,
   versionOf,
 } from './state.js';
+import { wholeTextOf } from './values.js';
 
 const FIELD_WRITES_MAX = 50;
+const KEY_LENGTH_MAX = 40;
+const VALUE_LENGTH_MAX = 500;
 
 const LEGEND = [
   ['25@A', 'A version: A wrote the value at Lamport time 25. A hybrid clock shows a time in UTC.'],
@@ -51,7 +56,8 @@ function describeKey(node, explanation, unixMs) {
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
   const kind = value?.collection ? 'a' : `the ${value?.map ? 'map' : value?.set ? 'set' : 'value'}`;
   return [
-    `${node} has ${value ? `${kind} ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
+    `${node} has ${value ? `${kind} ${textOf(value, VALUE_LENGTH_MAX)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
+    value && wholeTextOf(value).length > VALUE_LENGTH_MAX && expandable(wholeTextOf(value), 60),
     expiresAt && `Its expiry is ${new Date(expiresAt).toISOString().replace('T', ' ').slice(0, 19)} UTC.`,
     merged && `${version.nodeId} wrote this version automatically, to merge concurrent versions.`,
     counter && `The value is the sum of ${describeParts(counter)}.`,
@@ -80,9 +86,16 @@ export class DataTab {
   #page;
   #explained; // {key, lines}
   #condition = ''; // An option of the commands that the form runs.
+  #race = ''; // Says whether the latest writes on several nodes were concurrent.
 
   constructor(page) {
     this.#page = page;
+  }
+
+  reset() {
+    this.#explained = undefined;
+    this.#condition = this.#race = '';
+    byId('write')?.reset();
   }
 
   async refresh() {
@@ -114,6 +127,7 @@ export class DataTab {
         this.#controls(),
         !state.isReadOnly && this.#options(),
         make('p', { id: 'answer', role: 'status' }, read && describeRead(read)),
+        this.#race && make('p', { id: 'race', role: 'status' }, this.#race),
         table(
           'keys',
           ['Key', ...state.nodes.map(({ id }) => chip(state, id))],
@@ -145,7 +159,7 @@ export class DataTab {
       !page.state.isReadOnly &&
         make(
           'button',
-          { id: 'write-now', class: 'primary', title: 'Write each value on its node, all at the same time' },
+          { id: 'write-now', class: 'primary', title: 'Write each value on its node' },
           'Write',
         ),
       !page.state.isReadOnly &&
@@ -218,6 +232,7 @@ export class DataTab {
 
   #write(event) {
     event.preventDefault();
+    this.#race = '';
     const page = this.#page;
     const key = byId('new-key').value;
     const targets = page.state.nodes
@@ -238,13 +253,25 @@ export class DataTab {
       return this.#reject(error.message);
     }
     if (isIncrement && byId('ttl').value) options.push('if=no-expiry');
-    for (const { id, input } of targets) {
+    const write = async ({ id, input }) => {
       const text = input.value;
       input.value = '';
-      page.run([...commandOf(buttonId, id, key, field, text), ...options]).then((isWritten) => {
-        input.value ||= isWritten ? '' : text;
+      const answer = await page.backend.run([...commandOf(buttonId, id, key, field, text), ...options]).catch((error) => {
+        input.value ||= text;
+        throw error;
       });
-    }
+      page.pin(key);
+      return { node: id, version: answer?.version };
+    };
+    const isRace = targets.length > 1 && !isIncrement && buttonId !== 'add-member' && field === '' && !isPair(page.state);
+    return page.attempt(async () => {
+      const results = await Promise.allSettled(targets.map(write));
+      const errors = results.filter(({ reason }) => reason).map(({ reason }) => reason.message);
+      const writes = results.map(({ value }) => value).filter(Boolean);
+      if (errors.length > 0 && writes.length > 0) errors.push(`The write on ${listOf(writes.map(({ node }) => node))} succeeded.`);
+      if (errors.length > 0) throw new Error(errors.join(' '));
+      if (isRace) this.#race = await describeRace(page.backend, key, writes).catch(() => '');
+    });
   }
 
   #rows(key) {
@@ -254,15 +281,16 @@ export class DataTab {
       this.#explained = isOpen ? undefined : { key, lines: [] };
       page.refresh();
     };
-    const name = button(`key-${key}`, shortened(key, 40), toggle, {
+    const name = button(`key-${key}`, shortened(key, KEY_LENGTH_MAX), toggle, {
       class: 'plain',
       title: `Explain ${key}`,
       'aria-expanded': String(isOpen),
     });
     const deletions = () =>
-      answering(page.state).map(({ id }) =>
-        button(`delete-${id}`, `Delete on ${id}`, () => page.run(['del', id, key])),
-      );
+      answering(page.state).map(({ id, entries }) => {
+        const seen = isPair(page.state) ? newestOf(page.state, key) : entries.get(key);
+        return button(`delete-${id}`, `Delete on ${id}`, () => page.run(['del', id, key], seen));
+      });
     return [
       make(
         'tr',
@@ -281,7 +309,8 @@ export class DataTab {
               'div',
               {},
               !page.state.isReadOnly && [row(deletions()), this.#changeControls(key)],
-              this.#explained.lines.map((line) => make('p', {}, line)),
+              key.length > KEY_LENGTH_MAX && make('p', { id: 'whole-key' }, key),
+              this.#explained.lines.map((line) => line && make('div', { class: 'line' }, line)),
             ),
           ),
         ),
@@ -293,9 +322,9 @@ export class DataTab {
     const change = (option) => page.run(['expire', byId('changing-node').value, key, option]);
     const expire = () => {
       try {
-        change(`ttl=${parseDuration(byId('new-ttl').value)}`);
+        return change(`ttl=${parseDuration(byId('new-ttl').value)}`);
       } catch (error) {
-        this.#reject(error.message);
+        return this.#reject(error.message);
       }
     };
     return row(
@@ -322,15 +351,15 @@ export class DataTab {
       : ['set', 'Member', 'Remove the member'];
     const remove = () => {
       const name = byId('old-field').value;
-      if (name === '') this.#reject(`Enter the name of the ${label.toLowerCase()}.`);
-      else page.run([kind, 'del', byId('changing-node').value, key, name]);
+      if (name === '') return this.#reject(`Enter the name of the ${label.toLowerCase()}.`);
+      return page.run([kind, 'del', byId('changing-node').value, key, name]);
     };
     const input = make('label', {}, `${label} `, shortInput('old-field', 'name', 'none'));
     return make('span', {}, input, ' ', button('delete-field', text, remove));
   }
 
   #reject(message) {
-    this.#page.attempt(() => Promise.reject(new Error(message)));
+    return this.#page.attempt(() => Promise.reject(new Error(message)));
   }
 
   #cell(node, key) {
@@ -363,6 +392,11 @@ export class DataTab {
     if (state.conflicts.length === 0) return false;
     const scope = prefix && ` under ${shortened(prefix, 24)}`;
     const open = Math.max(state.conflicts.length, openConflictsOf(state));
+    const { conflicts } = state;
+    const keepAll = () =>
+      this.#page.attempt(async () => {
+        for (const each of conflicts) await this.#page.backend.run(resolutionOf(each.node, each, 'winner'));
+      });
     return make(
       'section',
       { id: 'conflicts' },
@@ -374,9 +408,7 @@ export class DataTab {
       ),
       !state.isReadOnly &&
         state.conflicts.length > 1 &&
-        button('resolve-all', `Keep all current values${scope}`, () =>
-          this.#page.run(['resolve-all', state.conflicts[0].node, prefix]),
-        ),
+        button('resolve-all', `Keep the ${state.conflicts.length} current values below`, keepAll),
       make(
         'ul',
         {},
@@ -388,14 +420,13 @@ export class DataTab {
   #conflict(conflict) {
     const { state } = this.#page;
     const { node, key, field, loser } = conflict;
-    const version = `${loser.version.counter}@${loser.version.nodeId}.${loser.version.incarnation}`;
-    const selection = field === undefined ? [version] : [version, `field=${field}`];
-    const id = [key, ...selection].join('-');
+    const id = [key, ...resolutionOf(node, conflict).slice(4)].join('-');
+    const current = newestOf(state, key);
+    const seen = { conflict, version: current?.version };
     const keep = (side, text) => [
       ' ',
-      button(`keep-${side}-${id}`, text, () => this.#page.run(['resolve', node, key, side, ...selection])),
+      button(`keep-${side}-${id}`, text, () => this.#page.run(resolutionOf(node, conflict, side), seen)),
     ];
-    const current = newestOf(state, key);
     const value = field === undefined ? current?.value : fieldOf(current?.value, field);
     return make(
       'li',

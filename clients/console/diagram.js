@@ -84,6 +84,13 @@ export class DiagramView {
     if (this.#isDue) await this.follow();
   }
 
+  // Clears the filters and the selection, and unfreezes the diagram.
+  reset() {
+    byId('key').value = '';
+    byId('all-events').checked = false;
+    this.unfreeze();
+  }
+
   // Takes effect with the next refresh of the page.
   unfreeze() {
     this.#frozen = undefined;

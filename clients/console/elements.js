@@ -1,4 +1,8 @@
 // Creates and updates elements. Texts are never parsed as markup, so keys and values cannot change the page.
+//
+// Every control acts once. If a listener for a click or a submission returns a promise, the element with that id is busy
+// until the promise settles, and ignores further such events. A button also ignores the second click of a double click and
+// a key that is held down, unless the button or an ancestor has the attribute data-repeats.
 import { numberOf, shortened } from './state.js';
 
 const SVG_NAMES = new Set(['svg', 'g', 'line', 'path', 'rect', 'text']);
@@ -7,6 +11,34 @@ const SHOWN = Symbol('the description that an element shows');
 const TINTS = 7; // As in clients/diagram/drawing.css.
 
 export const byId = (id) => document.getElementById(id);
+
+const busyIds = new Set();
+
+const once = (id, listener) => (event) => {
+  if (busyIds.has(id)) return event.preventDefault();
+  const result = listener(event);
+  if (!(result instanceof Promise)) return undefined;
+  busyIds.add(id);
+  markBusy(byId(id));
+  return result.finally(() => {
+    busyIds.delete(id);
+    markBusy(byId(id));
+  });
+};
+
+function markBusy(element) {
+  if (element) element.ariaBusy = busyIds.has(element.id) ? 'true' : null;
+}
+
+// The first click can end its action, and bring another button under the pointer, before the second click arrives.
+function dropRepetition(event) {
+  const isRepeated = event.type === 'click' ? event.detail > 1 : event.repeat && event.key === 'Enter';
+  const control = event.target.closest?.(event.type === 'click' ? 'button' : 'button, input');
+  if (!isRepeated || !control || control.closest('[data-repeats]')) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+for (const type of ['click', 'keydown']) addEventListener(type, dropRepetition, { capture: true });
 
 const isPresent = (value) => value !== false && value !== undefined && value !== null;
 const flatten = (children) => children.flat(Infinity).filter(isPresent);
@@ -40,11 +72,14 @@ function update(node, wanted) {
   for (const key of Object.keys({ ...before, ...attributes })) {
     const value = attributes[key];
     if (value === before[key]) continue;
-    if (key.startsWith('on') || key === 'selected') node[key] = value;
+    if (key === 'onclick' || key === 'onsubmit') node[key] = value && attributes.id ? once(attributes.id, value) : value;
+    else if (key.startsWith('on') || key === 'selected') node[key] = value;
     else if (isPresent(value)) node.setAttribute(key, value === true ? '' : value);
     else node.removeAttribute(key);
   }
-  // The reader changes checkboxes, sliders, searches and text areas, so they can differ from their previous description.
+  if (attributes.onclick || attributes.onsubmit) markBusy(node);
+  // The reader changes these controls, so they can differ from their previous description.
+  if (attributes.selected && !node.selected) node.selected = true;
   if (attributes.type === 'checkbox') node.checked = attributes.checked;
   if ((['range', 'search'].includes(attributes.type) || name === 'textarea') && node.value !== String(attributes.value))
     node.value = attributes.value;
@@ -83,6 +118,12 @@ export const card = (title, ...children) =>
   make('section', { class: 'card' }, title !== '' && make('h2', {}, title), children);
 export const badge = (tone, text) => make('span', { class: `badge ${tone}` }, text);
 
+// Shows a short text as it is. The reader can open a longer one.
+export const expandable = (text, length) =>
+  text.length > length
+    ? make('details', {}, make('summary', {}, shortened(text, length)), make('div', { tabindex: 0 }, text))
+    : text;
+
 // Returns the class that gives a node its colour. The diagram also counts the nodes in this order.
 export function tintOf(state, id) {
   const index = state.nodes.findIndex((node) => node.id === id);
@@ -114,7 +155,7 @@ export function pager({ first, size, count, hasMore, move }) {
   const end = Math.min(first + size, count);
   return make(
     'div',
-    { id: 'pager', class: 'row' },
+    { id: 'pager', class: 'row', 'data-repeats': true },
     make('small', {}, `${numberOf(first + 1)}–${numberOf(end)}${hasMore ? '' : ` of ${numberOf(count)}`}`),
     (first > 0 || end < count) && [
       button('previous', 'Previous', () => move(first - size), { disabled: first === 0 }),

@@ -1,13 +1,18 @@
-// The functions of the function servers: a form for each function, and the latest calls of all clients.
+// The functions of the function servers: a form for each function, and the history of all clients' calls.
 import { newRequestId } from './backend.js';
-import { button, byId, card, hint, make, row, table } from './elements.js';
-import { durationOf, enumWord, msOf, shortened } from './state.js';
+import { button, byId, card, expandable, hint, make, row, table } from './elements.js';
+import { CallLog } from './log.js';
+import { durationOf, enumWord, msOf, shortened, timeOf } from './state.js';
 import { inexactNumberOf } from './values.js';
 
 const PAGE_SIZE = 10;
+const TEXT_LENGTH_MAX = 500; // Of a detail, until the reader opens it.
 const CALL_TIMEOUT_MS = 3_600_000;
 const CALLS_MAX = 3; // In progress. One less than ORDINARY_REQUESTS_MAX in backend.js, so that the other views still work.
 const STATES = ['QUEUED', 'RUNNING', 'DONE', 'ABORTED', 'INTERRUPTED'].map((state) => `CALL_STATE_${state}`);
+
+const isInProgress = ({ state }) => state === 'CALL_STATE_QUEUED' || state === 'CALL_STATE_RUNNING';
+const keyOf = ({ requestId, receivedAt }) => `${requestId}-${receivedAt}`;
 
 function parseParam(name, schema, text) {
   if (schema.type === 'string' && !schema.enum) return text;
@@ -47,6 +52,9 @@ function describeOutcome({ result, error, unknown }) {
   return unknown ? `unknown: ${unknown.message}` : JSON.stringify(result ?? null);
 }
 
+const describeAnswer = (method, { outcome, replayed }) =>
+  `${method}: ${shortened(describeOutcome(outcome), 10_000)}${replayed ? ' (the stored outcome; the function did not run again)' : ''}.`;
+
 const describeProgress = ({ fraction, message = '' }) =>
   `${fraction === undefined ? '' : `${Math.round(fraction * 100)}% `}${message}`;
 
@@ -63,33 +71,91 @@ export class FunctionsView {
   #page;
   #server = 0;
   #functions = [];
+  #problems = [];
   #method;
   #filter = {};
   #list = {};
   #error = '';
-  #opened; // The key of the call whose details are shown.
+  #opened; // {call, log}: the ListedCall whose details are shown.
   #running = 0;
 
+  // page.saved.call is {server, request, state, text, outcome, isUnobserved}. The state is "running", "answered",
+  // "replayed", "rejected" or "lost". `isUnobserved`: the page has lost its request, and asks the server for the outcome.
   constructor(page) {
     this.#page = page;
     const { call } = page.saved;
     this.#method = call?.request.method;
     this.#server = call?.server ?? 0;
-    if (call?.state === 'running')
-      Object.assign(call, { state: 'lost', text: 'The page was reloaded during the call.' });
+    if (call?.state === 'running' || call?.isUnobserved)
+      Object.assign(call, { state: 'running', isUnobserved: true, text: `Looking up the call of ${this.#method}…` });
+  }
+
+  reset() {
+    this.#filter = {};
+    this.#opened = undefined;
+    for (const input of document.querySelectorAll('#functions-view input')) input.value = '';
   }
 
   async refresh() {
+    const server = this.#server;
     try {
-      this.#functions = (await this.#ask('FunctionService/ListFunctions')).functions ?? [];
-      this.#list = await this.#ask('FunctionService/ListCalls', { ...this.#filter, pageSize: PAGE_SIZE });
-      this.#error = '';
+      const { functions = [], problems = [] } = await this.#ask('FunctionService/ListFunctions');
+      const list = await this.#ask('FunctionService/ListCalls', { ...this.#filter, pageSize: PAGE_SIZE });
+      if (server !== this.#server) return;
+      [this.#functions, this.#problems, this.#list, this.#error] = [functions, problems, list, ''];
+      await this.#observe(this.#page.saved.call);
+      await this.#follow(this.#opened);
     } catch (error) {
       this.#list = {};
-      this.#error = error.reason
-        ? error.message
-        : `No function server is responding at ${this.#page.backend.servers[this.#server]}. Start lamppost-rpc, or give the console its address with --server.`;
+      this.#error =
+        error.isUnavailable && !error.isConsoleDown
+          ? `No function server is responding at ${this.#page.backend.servers[server]}. Start lamppost-rpc, or give the console its address with --server.`
+          : error.message;
     }
+  }
+
+  // Calls a function with a new request id, and keeps the outcome in page.saved.call.
+  async call(method, params, { losesReply = false } = {}) {
+    this.#checkRoom();
+    if (losesReply)
+      await this.#ask('FaultService/AddFault', { fault: { kind: 'FAULT_KIND_LOSE_REPLY', method, times: 1 } });
+    this.#method = method;
+    await this.#call({ requestId: newRequestId(), method, params });
+  }
+
+  // Repeats a call with its request id.
+  retry({ requestId, method, params } = this.#page.saved.call.request) {
+    return this.#call({ requestId, method, params });
+  }
+
+  // Returns undefined if the server has no record of the request id.
+  #getCall(requestId) {
+    return this.#ask('FunctionService/GetCall', { requestId }).catch((error) => {
+      if (error.reason !== 'REQUEST_ID_UNKNOWN' && error.reason !== 'REQUEST_ID_EXPIRED') throw error;
+    });
+  }
+
+  async #observe(call) {
+    if (!call?.isUnobserved) return;
+    const { requestId, method } = call.request;
+    const found = await this.#getCall(requestId);
+    call.isUnobserved = Boolean(found) && isInProgress(found);
+    if (call.isUnobserved) Object.assign(call, { state: 'running', text: `${method} is ${enumWord(found.state)}…` });
+    else if (found?.outcome) Object.assign(call, { state: 'answered', outcome: found.outcome, text: describeAnswer(method, found) });
+    else Object.assign(call, { state: 'lost', text: `${method}: the page lost its request, and the server has no outcome.` });
+  }
+
+  // The opened call stays on the screen when newer calls displace it from the list. The list lacks old and large outcomes.
+  async #follow(opened) {
+    if (!opened) return;
+    const listed = this.#list.calls?.find((call) => keyOf(call) === keyOf(opened.call));
+    const call = Object.assign(opened.call, listed);
+    if (isInProgress(call) ? !listed : call.state === 'CALL_STATE_DONE' && !call.outcome && !opened.isLookedUp) {
+      const { state = call.state, outcome, progress } = (await this.#getCall(call.requestId)) ?? {};
+      Object.assign(call, { state, outcome, progress });
+      opened.isLookedUp = !isInProgress(call);
+    }
+    await opened.log.refresh();
   }
 
   render() {
@@ -116,11 +182,20 @@ export class FunctionsView {
           ),
         ),
       this.#error && make('p', { id: 'server-error', class: 'card empty' }, this.#error),
+      this.#problems.length > 0 &&
+        card(
+          'Invalid manifests',
+          table(
+            'manifests',
+            ['File', 'Error'],
+            this.#problems.map(({ file, message }) => make('tr', {}, make('th', { scope: 'row' }, file), make('td', {}, message))),
+          ),
+        ),
       this.#functions.length > 0 && [
         card(
           'Call a function',
           this.#form(),
-          make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#again('again', call.request)]),
+          make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#ownControls(call)]),
         ),
         card('', this.#calls()),
       ],
@@ -146,24 +221,16 @@ export class FunctionsView {
     };
     const onsubmit = (event) => {
       event.preventDefault();
-      page.attempt(() => this.#call({ requestId: newRequestId(), method: chosen.name, params: readParams() }));
+      return page.attempt(() => this.call(chosen.name, readParams()));
     };
     const onchange = ({ target }) => {
       this.#method = target.value;
       page.render();
     };
-    const callAndLoseReply = () =>
-      page.attempt(async () => {
-        const params = readParams();
-        this.#checkRoom();
-        await this.#ask('FaultService/AddFault', {
-          fault: { kind: 'FAULT_KIND_LOSE_REPLY', method: chosen.name, times: 1 },
-        });
-        await this.#call({ requestId: newRequestId(), method: chosen.name, params });
-      });
+    const callAndLoseReply = () => page.attempt(() => this.call(chosen.name, readParams(), { losesReply: true }));
     return make(
       'form',
-      { id: 'call-form', onsubmit },
+      { id: `form-${chosen.name}`, onsubmit }, // So that a long call does not block the other functions.
       row(
         make(
           'select',
@@ -189,39 +256,51 @@ export class FunctionsView {
       throw new Error(`This page is already waiting for ${CALLS_MAX} calls. Try again when one of them has finished.`);
   }
 
-  // Sets page.saved.call to {server, request, text, state}. The state is "running", "answered", "replayed", "rejected" or "lost".
   async #call(request) {
     this.#checkRoom();
+    const page = this.#page;
+    if (page.state.isReadOnly) throw new Error('Nothing was called, because this console was started with --read-only.');
     const call = { server: this.#server, request, state: 'running', text: `${request.method} is running…` };
-    this.#page.saved.call = call;
+    page.saved.call = call;
+    page.render();
     ++this.#running;
     try {
-      const { outcome, replayed } = await this.#ask('FunctionService/Call', request, CALL_TIMEOUT_MS);
-      call.state = replayed ? 'replayed' : 'answered';
-      call.text = `${request.method}: ${shortened(describeOutcome(outcome), 10_000)}${replayed ? ' (the stored outcome; the function did not run again)' : ''}.`;
+      const answer = await this.#ask('FunctionService/Call', request, CALL_TIMEOUT_MS);
+      call.state = answer.replayed ? 'replayed' : 'answered';
+      Object.assign(call, { outcome: answer.outcome, text: describeAnswer(request.method, answer) });
     } catch (error) {
-      call.state = error.reason ? 'rejected' : 'lost';
-      call.text = `${request.method}: ${error.message}.${error.reason ? '' : ' The function may or may not have run.'}`;
+      const cause = error.isConsoleDown ? 'the request was cut off' : `no outcome arrived from ${page.backend.servers[call.server]}`;
+      call.state = error.isUncertain ? 'lost' : 'rejected';
+      call.isUnobserved = error.isUncertain && error.isConsoleDown;
+      call.text = `${request.method}: ${error.isUncertain ? `${cause}. The function may or may not have run.` : error.message}`;
     }
     --this.#running;
   }
 
-  #again(id, { requestId, method, params }) {
-    return (
-      !this.#page.state.isReadOnly &&
-      button(id, 'Retry with the same request id', () =>
-        this.#page.attempt(() => this.#call({ requestId, method, params })),
-      )
-    );
+  #ownControls({ state, request }) {
+    return [this.#again('again', request), ' ', state === 'running' && this.#cancel('cancel-call', request)];
+  }
+
+  #again(id, request) {
+    const retry = () => this.#page.attempt(() => this.retry(request));
+    return !this.#page.state.isReadOnly && button(id, 'Retry with the same request id', retry);
+  }
+
+  #cancel(id, { requestId }) {
+    const cancel = () => this.#page.attempt(() => this.#ask('FunctionService/CancelCall', { requestId }));
+    return !this.#page.state.isReadOnly && button(id, 'Cancel the call', cancel);
   }
 
   #setFilter(change) {
     this.#filter = { ...this.#filter, pageToken: undefined, ...change };
+    this.#opened = undefined;
     this.#page.refresh();
   }
 
   #calls() {
     const { calls = [], nextPageToken } = this.#list;
+    const opened = this.#opened?.call;
+    const isDisplaced = opened && !calls.some((call) => keyOf(call) === keyOf(opened));
     const filter = (name, all, choices) =>
       make(
         'select',
@@ -235,7 +314,7 @@ export class FunctionsView {
       );
     return [
       row(
-        make('h2', {}, 'Latest calls'),
+        make('h2', {}, 'History'),
         filter(
           'method',
           'all functions',
@@ -251,30 +330,30 @@ export class FunctionsView {
       ),
       table(
         'calls',
-        ['Function', 'State', 'Attempts', 'Duration', 'Outcome'],
-        calls.map((call) => this.#rows(call)),
+        ['Function', 'Request id', 'Received', 'State', 'Attempts', 'Duration', 'Outcome'],
+        [...calls, ...(isDisplaced ? [opened] : [])].map((call) => this.#rows(call)),
       ),
     ];
   }
 
   #rows(call) {
-    const key = `${call.requestId}-${call.receivedAt}`;
-    const isOpen = key === this.#opened;
+    const page = this.#page;
+    const key = keyOf(call);
+    const isOpen = Boolean(this.#opened) && key === keyOf(this.#opened.call);
+    const read = (position) => this.#ask('FunctionService/ReadLog', { requestId: call.requestId, ...position });
     const toggle = () => {
-      this.#opened = isOpen ? undefined : key;
-      this.#page.render();
+      this.#opened = isOpen ? undefined : { call: { ...call }, log: new CallLog(read) };
+      page.render();
+      page.refresh();
     };
-    const duration = durationOf(msOf(call.duration));
-    const cells = [enumWord(call.state), call.attempts, duration, shortened(summaryOf(call), 30)];
-    const facts = [
-      ['request id', call.requestId],
-      ['received', call.receivedAt],
-      ['params', JSON.stringify(call.params) ?? 'not kept'],
-      ['progress', call.progress && describeProgress(call.progress)],
-      ['outcome', call.state !== 'CALL_STATE_RUNNING' && summaryOf(call)],
-      ['output', call.outcome?.error?.output],
-      ['error output', call.outcome?.error?.errorOutput],
-    ].filter(([, text]) => text);
+    const cells = [
+      call.requestId,
+      timeOf(Date.parse(call.receivedAt), page.state.unixMs),
+      enumWord(call.state),
+      call.attempts,
+      call.duration && durationOf(msOf(call.duration)),
+      shortened(summaryOf(call), 30),
+    ];
     return [
       make(
         'tr',
@@ -286,25 +365,34 @@ export class FunctionsView {
         ),
         cells.map((text) => make('td', {}, text)),
       ),
-      isOpen &&
-        make(
-          'tr',
-          { id: 'call-details', class: 'opened' },
-          make(
-            'td',
-            { colspan: 5 },
-            make(
-              'div',
-              {},
-              make(
-                'dl',
-                {},
-                facts.map(([name, text]) => [make('dt', {}, name), make('dd', {}, text)]),
-              ),
-              call.params && this.#again('again-listed', call),
-            ),
-          ),
-        ),
+      isOpen && make('tr', { id: 'call-details', class: 'opened' }, make('td', { colspan: cells.length + 1 }, this.#details())),
     ];
+  }
+
+  #details() {
+    const { call, log } = this.#opened;
+    const facts = [
+      ['user', call.user],
+      ['received', call.receivedAt],
+      ['started', call.startedAt],
+      ['ended', call.endedAt],
+      ['params', JSON.stringify(call.params) ?? 'not kept'],
+      ['progress', call.progress && describeProgress(call.progress)],
+      ['outcome', call.state !== 'CALL_STATE_RUNNING' && summaryOf(call)],
+      ['output', !log.text && call.outcome?.error?.output],
+      ['error output', !log.text && call.outcome?.error?.errorOutput],
+    ].filter(([, text]) => text);
+    return make(
+      'div',
+      {},
+      make(
+        'dl',
+        {},
+        facts.map(([name, text]) => [make('dt', {}, name), make('dd', {}, expandable(text, TEXT_LENGTH_MAX))]),
+      ),
+      row(call.params && this.#again('again-listed', call), isInProgress(call) && this.#cancel('cancel-listed', call)),
+      log.text && make('div', { id: 'call-log', tabindex: 0 }, make('pre', {}, log.text)),
+      make('p', { id: 'log-status', class: 'small' }, log.status),
+    );
   }
 }

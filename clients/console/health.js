@@ -1,13 +1,30 @@
 // Describes the health of single members and of the witness, with the four words of docs/reference/health.md. The
 // verdict on the whole cluster comes from `lamppost console`. No side effects; state.js describes the state.
-import { answering, enumWord, listOf, msOf, peerOf } from './state.js';
+import { answering, enumWord, faultOf, HOLD_MS, isPaused, listOf, msOf, peerOf } from './state.js';
 
 const BEHIND_MS = 1000;
+const SILENCE_MS = 2000; // After this time without a response, a node calls its peer unreachable.
 const STARTING_MS = 10_000; // Peers need a moment to connect to a restarted node.
 
 const wordOf = ({ health = '' } = {}) => health.replace('HEALTH_', '').replace('_', ' ').toLowerCase();
 const namesOf = (nodes) => listOf(nodes.map(({ id }) => id));
 const isStarting = ({ status }) => msOf(status.uptime) < STARTING_MS;
+
+// When a delay is injected, no response arrives for one round trip, and the node reports its peer as unreachable. Returns
+// the node's status without such reports, as long as the delays in both directions explain the silence.
+export function statusDespiteDelays(state, node) {
+  const correct = (peer) => {
+    const other = answering(state).find(({ id }) => id === peer.nodeId);
+    if (!other || wordOf(peer) !== 'unreachable' || peer.state !== 'PEER_STATE_SILENT') return peer;
+    const faults = [faultOf(node, other), faultOf(other, node)].filter(Boolean);
+    const delayMs = faults.reduce((sum, { delay, jitter }) => sum + msOf(delay) + msOf(jitter), 0);
+    const isBlocked = delayMs >= HOLD_MS || faults.some(({ cut }) => cut) || [node, other].some(isPaused);
+    if (isBlocked || delayMs === 0 || msOf(peer.lastAnswerAge) > delayMs + SILENCE_MS) return peer;
+    const isBehind = Math.max(msOf(peer.lag), msOf(peer.lead)) >= BEHIND_MS;
+    return { ...peer, health: isBehind ? 'HEALTH_BEHIND' : 'HEALTH_IN_SYNC' };
+  };
+  return { ...node.status, peers: node.status.peers?.map(correct) };
+}
 
 // The nodes, and the peers that the console has no address of, because they have never answered.
 export function membersOf(state) {
@@ -100,11 +117,11 @@ export function healthOfWitness(state) {
 // The verdict treats a late node as unreachable, and judges it by the reports of its peers. Those reports can prove a
 // problem, but the peers need a few seconds to notice a node that hangs. So a late node prevents a green headline.
 export function headlineOf(state) {
-  const { served, safe, sentence, findings } = state.verdict;
+  const { served, safe, sentence, findings, advice } = state.verdict;
   const late = state.nodes.filter((node) => node.isLate);
   if (late.length > 0 && (safe || answering(state).length === 0))
     return { tone: 'warning', word: 'No verdict', what: `Waiting for the status of ${namesOf(late)}.` };
   const [, word, what] = sentence.match(/^(.*?): (.*)$/s);
   const tone = !served ? 'bad' : safe && findings.length === 0 ? 'good' : 'warning';
-  return { tone, word, what, advice: findings[0]?.advice };
+  return { tone, word, what, advice };
 }

@@ -1,28 +1,48 @@
 // The view that browses the keys of one node, or of a pair, by prefix, and shows, edits and deletes a key.
-import { newRequestId } from './backend.js';
-import { button, byId, card, chip, hint, make, pager, row, searchInput, table } from './elements.js';
+//
+// A change goes to the node that has shown the key, and only takes effect if that node still has the shown version.
+import { placeOfAddress, setPlace } from './address.js';
+import { conditionOf, explainChange, newRequestId } from './backend.js';
+import { button, byId, card, chip, expandable, hint, make, pager, row, searchInput, table } from './elements.js';
 import {
+  answering,
   bytesOf,
   countOf,
   enumWord,
+  hasFields,
   isPair,
+  isSameVersion,
   numberOf,
+  parseDuration,
+  protoDurationOf,
   serving,
   shortened,
   timeLeftOf,
   timeOf,
   versionOf,
 } from './state.js';
-import { editableOf, joined, parseEdited, readableOf, tableOfElements, typeOf } from './values.js';
+import {
+  byteCountOf,
+  editableOf,
+  hasMixedLineEnds,
+  joined,
+  parseEdited,
+  readableOf,
+  tableOfElements,
+  typeOf,
+} from './values.js';
 
 const DELIMITERS = '/:';
 const PAGE_ROWS = 50;
 const PAGE_ELEMENTS = 100;
-const ELEMENT_LENGTH_MAX = 2000; // In characters.
+const ELEMENT_LENGTH_MAX = 500; // In characters, until the reader opens the element.
+const SHOWN_LENGTH = 1 << 20; // The characters that "Show more" adds.
+const VALUE_BYTES_MAX = 1 << 20; // Of a Put.
 const SCAN_ROWS = 1000;
 const TIMEOUT_MS = 30_000;
 
 const nameOf = (item) => item.prefix ?? item.key;
+const bytesInValue = ({ text, data = '' }) => (text ? new Blob([text]).size : byteCountOf(data));
 const typeWithSizeOf = ({ type, size }) => (size ? `${enumWord(type)} of ${numberOf(size)}` : enumWord(type));
 
 // The groups and keys under a prefix, as far as they have been read. Counting visits every key at the node, so a listing
@@ -78,22 +98,32 @@ class Listing {
 export class KeysView {
   name = 'Keys';
   #page;
-  #preferredNode;
-  #prefix = '';
+  #nodeId; // In a cluster, only the reader changes it.
+  #prefix;
   #first = 0; // The first row on the screen.
   #listing; // Undefined until the next refresh, if it is out of date.
-  // {key, readAt, entry, text, elements, isEditable, draft, isDeleting}. `entry` is a GetResponse; an edit has a `draft`.
+  // {key, readAt, entry, error, text, length, bytes, elements, isEditable, draft, isDeleting, report}. `entry` is a
+  // GetResponse. The first `length` characters of `text` are shown. An edit has a `draft`.
   #chosen;
+  #discarding; // An action that waits until the reader gives up the draft.
 
   constructor(page) {
     this.#page = page;
+    const { node, prefix = '', key } = placeOfAddress();
+    [this.#nodeId, this.#prefix, this.#chosen] = [node, prefix, key && { key }];
+    addEventListener('beforeunload', (event) => this.#hasChanges && event.preventDefault());
   }
 
   open() {
     this.#listing = undefined;
   }
 
+  close() {
+    setPlace({});
+  }
+
   async refresh() {
+    if (this.#chosen && !this.#chosen.readAt) await this.#choose(this.#chosen.key);
     const prefix = this.#prefix;
     const node = this.#node;
     this.#listing ??= new Listing((request) => this.#call('Scan', { prefix, ...request }, node));
@@ -113,12 +143,30 @@ export class KeysView {
   }
 
   render() {
+    const key = this.#chosen?.key;
+    setPlace({ node: (this.#prefix || key) && !isPair(this.#page.state) && this.#node, prefix: this.#prefix, key });
     return make('div', { id: 'browser' }, card('', this.#controls(), this.#path(), this.#list()), this.#details());
   }
 
+  // Each node of a pair shows the data of the primary.
   get #node() {
-    const nodes = serving(this.#page.state);
-    return (nodes.find(({ id }) => id === this.#preferredNode) ?? nodes[0] ?? this.#page.state.nodes[0]).id;
+    const { state } = this.#page;
+    if (isPair(state) || !state.nodes.some(({ id }) => id === this.#nodeId))
+      this.#nodeId = (serving(state)[0] ?? answering(state)[0] ?? state.nodes[0]).id;
+    return this.#nodeId;
+  }
+
+  get #hasChanges() {
+    const { draft, entry } = this.#chosen ?? {};
+    return draft !== undefined && draft !== editableOf(entry.value);
+  }
+
+  // Runs an action that replaces the shown key. Asks first if that would discard changes.
+  async #leaveDraft(action) {
+    if (this.#hasChanges) this.#discarding = action;
+    else await this.#page.attempt(action);
+    this.#page.render();
+    byId(this.#discarding ? 'discard-question' : 'key-details')?.scrollIntoView({ block: 'nearest' });
   }
 
   #call(method, request, node = this.#node) {
@@ -133,19 +181,27 @@ export class KeysView {
   }
 
   // Reads the list and the chosen key again.
-  async #reload() {
+  async #reload(report) {
     this.#listing = undefined;
-    if (this.#chosen) await this.#choose(this.#chosen.key);
+    if (this.#chosen) await this.#choose(this.#chosen.key, report);
   }
 
-  async #choose(key) {
-    const chosen = { key, readAt: Date.now() };
+  // Shows an error in place of the value, because a write before this read may have succeeded.
+  async #choose(key, report) {
+    const chosen = { key, readAt: Date.now(), length: SHOWN_LENGTH, report };
     this.#chosen = chosen;
-    chosen.entry = await this.#call('Get', { key });
-    const { value, nextPageToken } = chosen.entry;
-    chosen.text = value && !value.collection && readableOf(value);
-    chosen.isEditable = !value?.collection && !nextPageToken;
-    if (value?.collection) await this.#readElements(chosen, [{ first: 0 }]);
+    this.#discarding = undefined;
+    try {
+      const entry = await this.#call('Get', { key });
+      const { value, nextPageToken } = entry;
+      chosen.text = value && !value.collection && readableOf(value);
+      chosen.bytes = value && bytesInValue(value);
+      chosen.isEditable = !value?.collection && !nextPageToken && chosen.bytes <= VALUE_BYTES_MAX;
+      chosen.entry = entry;
+      if (value?.collection) await this.#readElements(chosen, [{ first: 0 }]);
+    } catch (error) {
+      chosen.error = error.message;
+    }
   }
 
   // Shows one page of a list, a sorted set or a stream. `starts` has {first, pageToken} for all pages up to that one.
@@ -160,21 +216,24 @@ export class KeysView {
     Object.assign(chosen, { entry, elements: { headings, rows, starts, next } });
   }
 
-  // Adds the next page of the chosen map or set.
+  // Shows more of the chosen text, or the next page of the chosen map or set.
   async #readMore() {
     const chosen = this.#chosen;
     const { key, entry } = chosen;
-    const { value, nextPageToken } = await this.#call('Get', { key, pageToken: entry.nextPageToken });
+    if (!entry.nextPageToken) return void (chosen.length += SHOWN_LENGTH);
+    const { value, version, nextPageToken } = await this.#call('Get', { key, pageToken: entry.nextPageToken });
+    if (!isSameVersion(version, entry.version)) chosen.report = 'The key has changed, so the pages are from different versions.';
     chosen.entry = { ...entry, value: value && joined(entry.value, value), nextPageToken };
     chosen.text = value && readableOf(chosen.entry.value);
   }
 
   #controls() {
     const page = this.#page;
-    const onchange = ({ target }) => {
-      this.#preferredNode = target.value;
-      page.attempt(() => this.#reload());
-    };
+    const onchange = ({ target: { value } }) =>
+      this.#leaveDraft(() => {
+        this.#nodeId = value;
+        return this.#reload();
+      });
     const move = (first) => {
       this.#first = first;
       page.refresh();
@@ -186,9 +245,11 @@ export class KeysView {
         make(
           'select',
           { id: 'key-node', 'aria-label': 'Node to read from', onchange },
-          serving(page.state).map(({ id }) => make('option', { value: id, selected: id === this.#node }, `On ${id}`)),
+          page.state.nodes.map(({ id, error }) =>
+            make('option', { value: id, selected: id === this.#node }, `On ${id}${error ? ' (no response)' : ''}`),
+          ),
         ),
-      button('keys-reload', 'Refresh', () => page.attempt(() => this.#reload())),
+      button('keys-reload', 'Refresh', () => this.#leaveDraft(() => this.#reload())),
       rows.length > PAGE_ROWS &&
         pager({ first: this.#first, size: PAGE_ROWS, count: rows.length, hasMore: !isComplete, move }),
     );
@@ -225,10 +286,7 @@ export class KeysView {
   #row(item, bytesMax) {
     const page = this.#page;
     const name = nameOf(item);
-    const choose = async () => {
-      await page.attempt(() => this.#choose(name));
-      byId('key-details')?.scrollIntoView({ block: 'nearest' });
-    };
+    const choose = () => this.#leaveDraft(() => this.#choose(name));
     const open = item.prefix ? () => this.#browse(name) : choose;
     const start = Math.max(...[...DELIMITERS].map((delimiter) => this.#prefix.lastIndexOf(delimiter))) + 1;
     return make(
@@ -239,6 +297,7 @@ export class KeysView {
         { scope: 'row' },
         button(`open-${name}`, shortened(name.slice(start) || name, 80), open, {
           class: item.prefix ? 'plain link group' : 'plain link',
+          title: name,
         }),
       ),
       make('td', {}, item.prefix ? countOf(item.keys, 'key') : typeWithSizeOf(item)),
@@ -256,13 +315,20 @@ export class KeysView {
     const section = (...children) => make('section', { id: 'key-details', class: 'card' }, children);
     if (!this.#chosen) return section(make('p', { class: 'empty' }, 'Choose a key to see its value.'));
     const { state } = this.#page;
-    const { key, readAt, entry, text, draft } = this.#chosen;
-    const title = make('h2', {}, key);
+    const { key, readAt, entry, error, bytes, draft, report } = this.#chosen;
+    const isSilent = !isPair(state) && !answering(state).some(({ id }) => id === this.#node);
+    const title = [
+      make('h2', {}, key),
+      report && make('p', { id: 'key-report', role: 'status' }, report),
+      error && make('p', { id: 'key-error', class: 'bad' }, error),
+      isSilent &&
+        make('p', { id: 'key-outdated', class: 'notice' }, `${this.#node} is not responding. Choose another node to see its copy.`),
+    ];
     const place = isPair(state) ? '' : ` on ${this.#node}`;
     if (!entry?.value) return section(title, entry && hint(`This key has no value${place}.`));
-    const { value, version, expiresAt, size, nextPageToken } = entry;
+    const { value, version, expiresAt, size } = entry;
     const facts = [
-      ['Type', { data: 'data, shown as base64' }[typeOf(value)] ?? typeOf(value)],
+      ['Type', typeOf(value)],
       [
         'Expiry',
         expiresAt ? `${timeOf(Date.parse(expiresAt), state.unixMs)}, ${timeLeftOf(entry, state.unixMs)}` : 'never',
@@ -271,8 +337,8 @@ export class KeysView {
         'Written by',
         [chip(state, version.nodeId), ' ', make('small', {}, `version ${versionOf(version, state.unixMs)}`)],
       ],
-      ['Read at', timeOf(readAt, state.unixMs)],
-      value.text !== undefined && ['Length', `${numberOf(value.text.length)} characters`],
+      ['Read at', `${timeOf(readAt, state.unixMs)}${place}`],
+      (value.text ?? value.data) !== undefined && ['Length', countOf(bytes, 'byte')],
       (size || value.collection) && ['Elements', numberOf(size ?? 0)],
     ].filter(Boolean);
     const oninput = ({ target }) => {
@@ -287,7 +353,7 @@ export class KeysView {
       ),
       this.#chosen.elements && this.#elements(),
       draft === undefined
-        ? !value.collection && make('pre', { id: 'key-value', tabindex: 0 }, text)
+        ? !value.collection && this.#value()
         : make('textarea', {
             id: 'key-draft',
             rows: 14,
@@ -296,9 +362,22 @@ export class KeysView {
             value: draft,
             oninput,
           }),
-      nextPageToken && row(button('key-more', 'Show more', () => this.#page.attempt(() => this.#readMore()))),
-      !state.isReadOnly && row(this.#actions()),
+      !state.isReadOnly && this.#actions(),
     );
+  }
+
+  #value() {
+    const { entry, text, length } = this.#chosen;
+    const { value, size, nextPageToken } = entry;
+    const shown = hasFields(value) ? text : text.slice(0, length);
+    const part = nextPageToken
+      ? `${numberOf((value.set?.members ?? Object.keys(value.map.fields)).length)} of ${countOf(size, 'element')}`
+      : shown.length < text.length && `${numberOf(shown.length)} of ${countOf(text.length, 'character')}`;
+    const more = button('key-more', 'Show more', () => this.#page.attempt(() => this.#readMore()));
+    return [
+      part && make('p', { id: 'key-part', class: 'notice' }, `This is only a part: ${part}. `, more),
+      make('pre', { id: 'key-value', tabindex: 0 }, shown),
+    ];
   }
 
   #elements() {
@@ -309,8 +388,8 @@ export class KeysView {
       await this.#page.attempt(() => this.#readElements(chosen, to));
       byId('key-elements')?.scrollTo(0, 0);
     };
-    const move = (id, text, to) => button(id, text, () => turnTo(to), { disabled: !to });
-    const cellOf = (text) => make('td', {}, shortened(text, ELEMENT_LENGTH_MAX));
+    const move = (id, text, to) => button(id, text, () => turnTo(to), { disabled: !to, 'data-repeats': true });
+    const cellOf = (text) => make('td', {}, expandable(text, ELEMENT_LENGTH_MAX));
     return [
       table(
         'key-elements',
@@ -326,44 +405,72 @@ export class KeysView {
     ];
   }
 
+  // request() returns the fields of the method, or throws if the reader's input is invalid.
+  #write(method, request, report) {
+    const { key, entry } = this.#chosen;
+    const node = this.#node;
+    return this.#page.attempt(async () => {
+      const fields = { key, condition: conditionOf(entry), requestId: newRequestId(), ...request() };
+      await this.#call(method, fields, node).catch(explainChange(node, key));
+      if (this.#chosen.entry === entry) await this.#reload(report);
+    });
+  }
+
   #actions() {
-    const page = this.#page;
     const chosen = this.#chosen;
-    const { key, entry } = chosen;
+    const { entry } = chosen;
     const change = (fields) => {
-      Object.assign(chosen, fields);
-      page.render();
+      Object.assign(chosen, { report: undefined }, fields);
+      this.#discarding = undefined;
+      this.#page.render();
     };
-    // The condition rejects the change if the node has received another version since it was shown.
-    const write = (method, request) =>
-      page.attempt(async () => {
-        await this.#call(method, {
-          key,
-          condition: { version: entry.version },
-          requestId: newRequestId(),
-          ...request(),
-        });
-        await this.#reload();
-      });
-    const save = () =>
-      write('Put', () => ({ value: parseEdited(chosen.draft, entry.value), expiresAt: entry.expiresAt }));
+    if (this.#discarding)
+      return row(
+        make('b', { id: 'discard-question', role: 'alert' }, 'Discard your changes?'),
+        button('key-discard', 'Discard', () => this.#page.attempt(this.#discarding), { class: 'danger' }),
+        button('key-keep', 'Keep editing', () => change({})),
+      );
     const cancel = button('key-cancel', 'Cancel', () => change({ draft: undefined, isDeleting: false }));
-    if (chosen.draft !== undefined)
-      return [
-        button('key-save', 'Save', save, { class: 'primary' }),
+    if (chosen.draft !== undefined) {
+      const request = () => ({ value: parseEdited(chosen.draft, entry.value), expiresAt: entry.expiresAt });
+      return row(
+        button('key-save', 'Save', () => this.#write('Put', request, 'Saved.'), { class: 'primary' }),
         cancel,
-        hint('Replaces the value; keeps the expiry.'),
-      ];
+        hint(
+          entry.value.data !== undefined && 'The bytes are written as base64. ',
+          hasMixedLineEnds(entry.value) && 'The text mixes line ends, so it is written as a JSON string. ',
+          'Replaces the value; keeps the expiry.',
+        ),
+      );
+    }
     if (chosen.isDeleting)
-      return [
+      return row(
         make('b', {}, 'Delete this key on all nodes?'),
-        button('key-confirm', 'Delete', () => write('Delete', () => ({})), { class: 'danger' }),
+        button('key-confirm', 'Delete', () => this.#write('Delete', () => ({}), 'Deleted.'), { class: 'danger' }),
         cancel,
-      ];
-    const edit = () => change({ draft: editableOf(entry.value).replace(/\r\n?/g, '\n') });
+      );
     return [
-      chosen.isEditable && button('key-edit', 'Edit', edit),
-      button('key-delete', 'Delete…', () => change({ isDeleting: true })),
+      row(
+        chosen.isEditable && button('key-edit', 'Edit', () => change({ draft: editableOf(entry.value) })),
+        button('key-delete', 'Delete…', () => change({ isDeleting: true })),
+      ),
+      this.#expiryForm(entry),
     ];
+  }
+
+  #expiryForm({ expiresAt }) {
+    const onsubmit = (event) => {
+      event.preventDefault();
+      const request = () => ({ ttl: protoDurationOf(parseDuration(byId('key-ttl').value)) });
+      return this.#write('Expire', request, 'The expiry is set.');
+    };
+    const persist = () => this.#write('Expire', () => ({ persist: true }), 'The expiry is removed.');
+    return make(
+      'form',
+      { id: 'key-expiry', class: 'row', onsubmit },
+      make('label', {}, 'Time to live ', make('input', { id: 'key-ttl', size: 6, placeholder: '90s', autocomplete: 'off' })),
+      make('button', { id: 'key-expire' }, 'Set the expiry'),
+      expiresAt && button('key-persist', 'Remove the expiry', persist),
+    );
   }
 }

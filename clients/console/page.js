@@ -18,17 +18,18 @@ export class Page {
   prefix = '';
   // `pinned` has the keys that the reader has used last. The table shows them first. `call` is the latest function call.
   saved = remembered('page', { view: undefined, tab: 'Data', pinned: [], call: undefined });
-  // The views besides the timeline. A view is like a tab, and may also have a `count` and a function `open()`.
+  // The views besides the timeline. A view is like a tab, and may also have a `count` and the functions `open()` and `close()`.
   views = [];
   // Returns the headline for a state: {tone, word, what, advice}. The word and the advice may be missing.
   judge = (state) => ({ tone: agree(state) ? 'good' : 'warning', what: describeAgreement(state) });
   #refreshed = Promise.resolve();
   #outdated; // The headline that replaces the verdict while the whole state is out of date.
 
-  // backend: an object with the functions run, read, draw and prepare of backend.js.
+  // backend: an object with the functions run, read and draw of backend.js.
   constructor(backend) {
     this.backend = backend;
     // A tab has a `name` and `render()`. The page calls its `refresh()` while it is open, without waiting for it.
+    // It may also have a `reset()`; see resetViews.
     this.tabs = [new DataTab(this)];
     this.cluster = new ClusterView(this);
     this.diagram = new DiagramView(this);
@@ -36,11 +37,12 @@ export class Page {
   }
 
   // Runs a command of the backend as `attempt` does.
-  run(command) {
-    return this.attempt(() => this.#run(command));
+  run(command, seen) {
+    return this.attempt(() => this.#run(command, seen));
   }
 
-  // Runs an action, and shows its effect or its error. Returns whether it has succeeded.
+  // Runs an action, and shows its effect or its error. Returns whether it has succeeded. A control's listener must return
+  // the promise, so that the control waits for it (see elements.js).
   async attempt(action) {
     show(byId('message'));
     try {
@@ -100,7 +102,10 @@ export class Page {
   // Opens a view, or a tab of the timeline.
   openTab(name) {
     const view = this.views.find((each) => each.name === name);
-    if (view !== this.view) view?.open?.();
+    if (view !== this.view) {
+      this.view?.close?.();
+      view?.open?.();
+    }
     this.saved.view = view?.name ?? TIMELINE;
     if (!view) this.saved.tab = name;
     this.render();
@@ -111,12 +116,14 @@ export class Page {
     if (!this.saved.pinned.includes(key)) this.saved.pinned = [key, ...this.saved.pinned].slice(0, PINNED_MAX);
   }
 
-  // A page with control over the time overrides these functions.
-  nodeControls(node) {} // Returns further controls for the chosen node.
-  onStep(step) {} // A step of a lesson begins, or begins again.
-  adviceFor(step) {} // Returns a sentence if the step cannot end without further help.
-  checkpoint() {} // Returns the current state as plain data, if `rewind` can return to it.
-  rewind(checkpoint) {}
+  // Clears the filters, forms and opened rows of the timeline and of the functions, and lets the diagram follow the
+  // cluster. Takes effect with the next refresh.
+  resetViews() {
+    this.prefix = '';
+    for (const part of [...this.tabs, ...this.views, this.diagram]) part.reset?.();
+  }
+
+  nodeControls(node) {} // A subclass can return further controls for the chosen node.
 
   // Replaces the verdict by the reason, and dims the page, until the backend returns a new state.
   markOutdated(reason, tone = 'warning') {
@@ -140,7 +147,7 @@ export class Page {
         `view-${name}`,
         [name, count > 0 && make('span', { class: 'count' }, numberOf(count))],
         () => this.openTab(name === TIMELINE ? this.tab.name : name),
-        { 'aria-pressed': String(name === (view?.name ?? TIMELINE)) },
+        { 'data-repeats': true, 'aria-pressed': String(name === (view?.name ?? TIMELINE)) },
       ),
     );
     show(byId('views'), views.length > 1 && views);
@@ -163,10 +170,10 @@ export class Page {
     show(byId('headline'), word && [badge(tone, word), ' '], make('b', {}, what), advice && ` ${advice}`);
   }
 
-  async #run(command) {
+  async #run(command, seen) {
     const [verb, node, key] = withWholeVerb(command);
     if (verb !== 'get') {
-      await this.backend.run(command);
+      await this.backend.run(command, seen);
       if (isWrite(verb)) this.pin(key);
       return;
     }

@@ -2,7 +2,7 @@
 //
 // A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}. The state of a real cluster
 // also has:
-//   verdict         as `lamppost health -o json` prints it
+//   verdict         as `lamppost health -o json` prints it, with the `advice` that the command prints without -o json
 //   isDataBehind    the keys, entries and conflicts may be older than the status of the nodes
 //   isDataOutdated  the latest read of the keys, entries and conflicts is overdue or has failed
 // A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version, expiresAt}; a deleted key has
@@ -53,8 +53,14 @@ export const listOf = (names) => LIST.format(names);
 const NUMBER = new Intl.NumberFormat('en-GB');
 export const numberOf = (number = 0) => NUMBER.format(number);
 export const countOf = (count, noun) => `${numberOf(count)} ${noun}${Number(count) === 1 ? '' : 's'}`;
-export const shortened = (text, length) =>
-  text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text;
+
+// Omits the middle of a long text, because similar keys and values usually differ at their ends.
+export function shortened(text, length) {
+  if (text.length <= length) return text;
+  const tail = Math.ceil(length / 3);
+  const start = text.slice(0, length - tail - 1).replace(/[\ud800-\udbff]$/, '');
+  return `${start}…${text.slice(-tail).replace(/^[\udc00-\udfff]/, '')}`;
+}
 
 // A counter in this range comes from a hybrid clock, and is a time in microseconds since 1970.
 export const isTime = (counter) => counter >= 1.6e15 && counter < 2 ** 53;
@@ -134,7 +140,7 @@ export function textOf(value, length = 24) {
   if (!value) return 'no value';
   if (value.collection) return `${enumWord(value.collection.type)} of ${numberOf(value.collection.size ?? 0)}`;
   if (hasFields(value)) {
-    const names = (value.set?.members ?? Object.keys(value.map?.fields ?? {}).sort()).slice(0, length);
+    const names = value.set?.members ?? Object.keys(value.map?.fields ?? {}).sort();
     const parts = names.map((name) => (value.set ? name : `${name}=${textOf(fieldOf(value, name), length)}`));
     return shortened(`{${parts.join(', ')}}`, length);
   }
@@ -147,6 +153,8 @@ function isOlder(a, b) {
   if (a.counter !== b.counter) return BigInt(a.counter) < BigInt(b.counter);
   return a.nodeId === b.nodeId ? BigInt(a.incarnation) < BigInt(b.incarnation) : a.nodeId < b.nodeId;
 }
+
+export const isSameVersion = (a, b) => !isOlder(a, b) && !isOlder(b, a);
 
 // The entry with the highest version at any node.
 export const newestOf = (state, key) =>
@@ -220,6 +228,30 @@ export function describePair({ pair }) {
 
 // Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.
 export const identityOf = ({ key, field, loser }) => JSON.stringify([key, field, loser.version]);
+
+// Returns the command that resolves exactly this conflict. `side` is "winner" or "loser".
+export function resolutionOf(node, { key, field, loser: { version } }, side) {
+  const command = ['resolve', node, key, side, `${version.counter}@${version.nodeId}.${version.incarnation}`];
+  return field === undefined ? command : [...command, `field=${field}`];
+}
+
+// Returns what the key or element of a conflict holds now, by its ExplainResponse: {value, version, isWinner}. The
+// version is that of the key. Without `isWinner`, the value was written after the conflict.
+export function presentOf({ field, winner }, { current, expired, fieldWrites = [] }) {
+  const whole = expired ? undefined : current?.value;
+  const version = current?.version;
+  if (field === undefined) {
+    // A merge gives the same value a new version. But the size of a collection does not identify its elements.
+    const isEqual = !whole?.collection && JSON.stringify(whole) === JSON.stringify(winner.value);
+    return { value: whole, version, isWinner: isEqual || isSameVersion(version, winner.version) };
+  }
+  const writes = expired ? [] : fieldWrites.filter((write) => !write.removed && !write.hidden);
+  const isWinner = winner.value
+    ? writes.length > 0 && !writes.some((write) => isOlder(winner.version, write.version))
+    : writes.length === 0;
+  const value = writes.length > 0 ? (fieldOf(whole, field) ?? writes.at(-1).value ?? { text: field }) : undefined;
+  return { value, version, isWinner };
+}
 
 // Describes the winner or the loser of a conflict.
 export const outcomeOf = ({ value, replacesExpired }) =>

@@ -1,9 +1,24 @@
 // Turns values into text for reading and for editing, and back. Values have the JSON form of docs/reference/api.md. No
 // side effects.
-import { enumWord } from './state.js';
+import { enumWord, textOf } from './state.js';
 
-const TOKENS = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
 const DEPTH_MAX = 32; // Of the indentation.
+const INDENTED_LENGTH_MAX = 1 << 20;
+
+// Splits valid JSON. A regular expression for whole strings would overflow the stack on a long one.
+function tokensOf(json) {
+  const start = /"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
+  const tokens = [];
+  for (let match = start.exec(json); match; match = start.exec(json)) {
+    if (match[0] === '"') {
+      let end = match.index + 1;
+      while (json[end] !== '"') end += json[end] === '\\' ? 2 : 1;
+      start.lastIndex = end + 1;
+    }
+    tokens.push(json.slice(match.index, start.lastIndex));
+  }
+  return tokens;
+}
 
 function isJsonStructure(text) {
   try {
@@ -17,11 +32,13 @@ const isLargeInteger = (token) => /^-?\d+$/.test(token) && BigInt(token.replace(
 
 // Returns the first number of a JSON text that JSON.parse would turn into another whole number, or into Infinity.
 export const inexactNumberOf = (json) =>
-  json.match(TOKENS).find((token) => isLargeInteger(token) || Math.abs(Number(token)) === Infinity);
+  tokensOf(json).find((token) => isLargeInteger(token) || Math.abs(Number(token)) === Infinity);
 
 // As JSON.stringify, which writes 1e20 as a whole number. Function servers would reject that.
 export const withExponents = (value) =>
-  JSON.stringify(value).replace(TOKENS, (token) => (isLargeInteger(token) ? Number(token).toExponential() : token));
+  tokensOf(JSON.stringify(value))
+    .map((token) => (isLargeInteger(token) ? Number(token).toExponential() : token))
+    .join('');
 
 // Changes only white space. JSON.stringify would round large numbers and reorder members.
 function indented(json) {
@@ -36,7 +53,7 @@ function indented(json) {
     if (token === ',') return token + lineBreak(0);
     return token === ':' ? ': ' : token;
   };
-  return json.match(TOKENS).map(spaced).join('');
+  return tokensOf(json).map(spaced).join('');
 }
 
 // "text", "data", "map", "set", "list", "sorted set" or "stream".
@@ -48,22 +65,47 @@ export const joined = (first, next) =>
     ? { set: { members: [...first.set.members, ...(next.set.members ?? [])].sort() } }
     : { map: { fields: { ...first.map.fields, ...next.map.fields } } };
 
-// Data is base64. A map is a JSON object, in which a field with data is {"data": base64}. A set is a JSON array.
+// A text area turns all line ends into \n, so it cannot hold a text that has several kinds of them.
+export const hasMixedLineEnds = ({ text = '' }) => text.includes('\r') && /\r(?!\n)|(?<!\r)\n/.test(text);
+
+// Data is base64, and a text with mixed line ends is a JSON string.
+// A map is a JSON object, in which a field with data is {"data": base64}. A set is a JSON array.
 export function editableOf(value) {
   if (value.set) return JSON.stringify(value.set.members ?? [], null, 2);
-  if (!value.map) return value.text ?? value.data;
+  if (hasMixedLineEnds(value)) return JSON.stringify(value.text);
+  if (!value.map) return value.text?.replaceAll('\r\n', '\n') ?? value.data;
   const fields = Object.entries(value.map.fields ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
   return JSON.stringify(Object.fromEntries(fields.map(([name, field]) => [name, field.text ?? field])), null, 2);
 }
 
-// As editableOf, but indents a text that is JSON.
-export const readableOf = (value) => (isJsonStructure(value.text) ? indented(value.text) : editableOf(value));
+// Indents a text that is JSON, and shows the readable parts of data.
+export function readableOf(value) {
+  const { text, data } = value;
+  if (text !== undefined) return text.length <= INDENTED_LENGTH_MAX && isJsonStructure(text) ? indented(text) : text;
+  if (data !== undefined) return escapedOf(data);
+  if (!value.map) return editableOf(value);
+  const fields = Object.entries(value.map.fields ?? {}).map(([name, field]) => [name, { text: wholeTextOf(field) }]);
+  return editableOf({ map: { fields: Object.fromEntries(fields) } });
+}
+
+// As textOf, but omits nothing, and shows the readable parts of data.
+export const wholeTextOf = (value) => (value.data === undefined ? (value.text ?? textOf(value, Infinity)) : `bytes ${escapedOf(value.data)}`);
+
+function parseJsonString(text) {
+  try {
+    const value = JSON.parse(text);
+    if (typeof value === 'string') return value;
+  } catch {
+    // Reported below.
+  }
+  throw new Error('The text is not a valid JSON string. Keep the quotes, and write line ends as \\n or \\r\\n.');
+}
 
 // Returns a value of the same type as `before`. Throws if the text does not have the form of editableOf.
 export function parseEdited(text, before) {
   const type = typeOf(before);
   if (type === 'data') return { data: text.trim() };
-  // A text area turns all line breaks into \n.
+  if (hasMixedLineEnds(before)) return { text: parseJsonString(text) };
   if (type === 'text') return { text: before.text.includes('\r\n') ? text.replaceAll('\n', '\r\n') : text };
   const json = isJsonStructure(text) && JSON.parse(text);
   const isText = (part) => typeof part === 'string';
@@ -79,12 +121,21 @@ export function parseEdited(text, before) {
 
 const bytesOfBase64 = (base64 = '') => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 
-// Returns UTF-8 as it is, and other bytes as "bytes AP8=".
+export const byteCountOf = (base64) => Math.floor((base64.replace(/=?=$/, '').length * 3) / 4);
+
+// Keeps printable ASCII and line feeds, and writes any other byte as \xff, like redis-cli.
+const escaped = (binary) =>
+  binary.replace(/[^\n -[\]-~]/g, (byte) =>
+    byte === '\\' ? '\\\\' : `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`,
+  );
+export const escapedOf = (base64) => escaped(atob(base64));
+
+// Returns UTF-8 as it is, and other bytes as "bytes \x00\xff".
 function wordOf(bytes) {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch {
-    return `bytes ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))}`;
+    return `bytes ${escaped(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))}`;
   }
 }
 

@@ -22,6 +22,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
@@ -132,7 +133,7 @@ class LiveTrace {
 };
 
 // The page sends the statuses that it shows, so its headline agrees with its tables: [{"address", "status" or
-// "error"}, …]. Returns VerdictJson.
+// "error"}, …]. Returns VerdictJson, and as "advice" the next step that `lamppost health` prints.
 HttpAnswer AnswerWithVerdict(const std::string& body) {
   const absl::StatusOr<Json> list = ParseJson(body);
   if (!list.ok() || !list->is_array() || list->empty())
@@ -152,7 +153,10 @@ HttpAnswer AnswerWithVerdict(const std::string& body) {
   } catch (const Json::exception& error) {
     return TextAnswer(400, absl::StrCat(error.what(), "\n"));
   }
-  return {200, "application/json", Line(VerdictJson(JudgeCluster(nodes))), {}};
+  const Verdict verdict = JudgeCluster(nodes);
+  Json answer = VerdictJson(verdict);
+  answer["advice"] = std::string(absl::StripSuffix(NextStep(verdict), "\n"));
+  return {200, "application/json", Line(answer), {}};
 }
 
 using MetricsAddresses = std::map<std::string, Address>;  // By node id.
