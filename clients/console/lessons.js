@@ -1,165 +1,294 @@
 // Plays lessons. A step is a task, which ends when the cluster shows its effect, or a question. docs/labs/teaching.md
 // describes the format.
+//
+// A lesson owns its state. Its stage resets the cluster at the start, and removes the faults at the end. The solutions of
+// the tasks lead from that reset to the beginning of every step, so the reader can recover from any state.
 import { button, byId, hint, make, remembered, row, show } from './elements.js';
-import {
-  agree,
-  counterOf,
-  describeAgreement,
-  describeConflict,
-  describeRead,
-  fieldOf,
-  hasFaults,
-  isHeld,
-  isPaused,
-  isStale,
-  textOf,
-  versionOf,
-} from './state.js';
+import { ClusterStage } from './lesson_stage.js';
+import { errorOf, isTask, parseLessons } from './lesson_text.js';
+import { describe, fill, marksOf, trueAnswerOf, unmetOf } from './lesson_words.js';
+import { listOf } from './state.js';
 
-// In a lesson, A is the first node, B the second, and so on.
-const nodeOf = (page, letter) =>
-  page.state.nodes['ABCDEFG'.indexOf(letter)] ?? { id: letter, error: 'There is no such node.', faults: [] };
-const entryOf = (page, letter, key) => (!nodeOf(page, letter).error && nodeOf(page, letter).entries.get(key)) || {};
-const conflictOf = (page, key) => page.state.conflicts.findLast((conflict) => conflict.key === key);
-const isRead = (page, letter, key) => page.read?.node === nodeOf(page, letter).id && page.read.key === key;
-
-// The words of "until:", each with its description and its test. $1, $2 and $3 stand for the following words, $* for all.
-export const CONDITIONS = {
-  agree: ['all nodes have converged', (page) => agree(page.state) && !page.state.isDataBehind],
-  healed: ['all links are healed', (page) => !hasFaults(page.state)],
-  session: ['the session is on', (page) => page.state.hasSession],
-  paused: ['{$1} is paused', (page, node) => isPaused(nodeOf(page, node))],
-  held: ['the messages of {$1} are held', (page, node) => isHeld(page.state, nodeOf(page, node))],
-  has: ['{$1} has $2', (page, node, key) => entryOf(page, node, key).value],
-  value: ['{$1} has $2 = $3', (page, node, key, text) => entryOf(page, node, key).value?.text === text],
-  field: ['$2 has the field $3 on {$1}', (page, node, key, name) => fieldOf(entryOf(page, node, key).value, name)],
-  wrote: [
-    'you write $2 on {$1}',
-    (page, node, key) =>
-      entryOf(page, node, key).version?.nodeId === nodeOf(page, node).id &&
-      Number(entryOf(page, node, key).version.counter) > page.lessons.place.clocks[nodeOf(page, node).id],
-  ],
-  stale: ['$2 is stale on {$1}', (page, node, key) => isStale(page.state, key, entryOf(page, node, key))],
-  conflict: ['$1 has an open conflict', conflictOf],
-  waits: ['a read of $2 is waiting on {$1}', (page, node, key) => isRead(page, node, key) && !page.read.entry],
-  read: ['you read $2 on {$1}', (page, node, key) => isRead(page, node, key) && page.read.entry],
-  call: ['a call is $1', (page, state) => page.saved.call?.state === state],
-};
-
-// The words in braces, which stand for facts about the cluster.
-const FACTS = {
-  agreement: (page) => describeAgreement(page.state),
-  value: (page, node, key) => textOf(entryOf(page, node, key).value, 80),
-  clock: (page, node) => counterOf(nodeOf(page, node).status?.clock.counter, page.state.unixMs),
-  version: (page, node, key) =>
-    entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version, page.state.unixMs) : 'none',
-  conflict: (page, key) => (conflictOf(page, key) ? describeConflict(conflictOf(page, key), page.state.unixMs) : ''),
-  read: (page) => (page.read ? describeRead(page.read) : ''),
-  call: (page) => page.saved.call?.text ?? '',
-};
-
-const fill = (page, text = '') =>
-  text.replace(/\{(.+?)\}/g, (whole, inside) => {
-    const [name, ...words] = inside.split(' ');
-    return Object.hasOwn(FACTS, name)
-      ? FACTS[name](page, ...words)
-      : /^[A-G]$/.test(inside)
-        ? nodeOf(page, name).id
-        : whole;
-  });
-
-function parseCondition(text) {
-  const words = text.trim().split(/ +/);
-  const isWanted = words[0] !== 'not';
-  const [name, ...rest] = words.slice(isWanted ? 0 : 1);
-  if (!Object.hasOwn(CONDITIONS, name))
-    throw new Error(`"${name}" is not a condition; use ${Object.keys(CONDITIONS).join(', ')}.`);
-  const [description, test] = CONDITIONS[name];
-  return {
-    text: `Waiting ${isWanted ? 'until' : 'while'} ${description.replace('$*', rest.join(' ')).replace(/\$(\d)/g, (_, i) => rest[i - 1] ?? '')}.`,
-    holds: (page) => Boolean(test(page, ...rest)) === isWanted,
-  };
-}
-
-const unescaped = (word) => word.replace(/\\([0-7]{3})/g, (_, code) => String.fromCharCode(parseInt(code, 8)));
-
-// Returns [{title, commands, steps}]. The commands of a lesson precede its first step.
-function parseLessons(text) {
-  const lessons = [];
-  for (const line of text.replace(/\r?\n# {3,}/g, ' ').split(/\r?\n/)) {
-    const [, field, value] = line.match(/^# (\w+): +(.*)$/) ?? [];
-    if (field === 'lesson') lessons.push({ title: value, commands: [], steps: [] });
-    const lesson = lessons.at(-1);
-    if (field === 'task' || field === 'question')
-      lesson?.steps.push({ text: value, commands: [], answers: [], until: [] });
-    const step = lesson?.steps.at(-1);
-    if (/^\w/.test(line)) (step ?? lesson)?.commands.push(line.split(' ').filter(Boolean).map(unescaped));
-    if (!step) continue;
-    if (field === 'until') step.until.push(...value.split(',').map(parseCondition));
-    if (field === 'right') step.right = value;
-    if (field === 'right' || field === 'wrong') step.answers.push(value);
-    if (['result', 'why', 'tab', 'time'].includes(field)) step[field] = value;
-  }
-  return lessons;
-}
+const TABLE = 'Data'; // The tab of a task without "tab".
 
 export class Lessons {
-  // `result` describes the cluster at the end of the step; `prediction` is an answer that the cluster has yet to confirm.
-  // `checkpoint` is the state after the latest finished task.
-  place = remembered('lesson', { title: '', step: 0, result: undefined, prediction: undefined, clocks: {} });
+  // The reader's place:
+  //   title, step  the lesson, and the index of its step
+  //   answer       the index of the answer to the latest question, until the verdict has been read
+  //   begun        the marks (see lesson_words.js) at the end of the previous task
+  //   checkpoint   of the stage, at the end of the previous task
+  //   detour       why the step cannot end any more
+  //   outcome      once the step has ended: {result, verdict, why, marks, isPast}
+  place = remembered('lesson', { title: '', step: 0 });
+  stage;
   suggested; // The title of the lesson to offer first.
   #page;
   #all = new Map(); // By title.
+  #work = Promise.resolve();
+  #activities = []; // What the card says about the unfinished work.
+  #isConfirming = false;
 
   constructor(page) {
     this.#page = page;
+    this.stage = new ClusterStage(page);
   }
 
   // Adds lessons, and replaces those with the same titles. Returns the titles.
   load(text) {
-    const lessons = parseLessons(text);
+    const { lessons, mistakes } = parseLessons(text);
+    if (mistakes.length > 0) throw errorOf(mistakes);
     for (const lesson of lessons) this.#all.set(lesson.title, lesson);
     return lessons.map(({ title }) => title);
   }
 
+  // Starts a lesson. An empty title leaves the current lesson.
+  start(title) {
+    if (!title) return this.#leave(() => this.forget());
+    return this.#do('Preparing the lesson…', async () => {
+      this.forget();
+      await this.#replay(this.#all.get(title), 0);
+      this.place.title = title;
+      this.#enter(0);
+    });
+  }
+
+  // Closes the lesson, and leaves the cluster as it is.
+  forget() {
+    for (const name of Object.keys(this.place)) delete this.place[name];
+    Object.assign(this.place, { title: '', step: 0 });
+  }
+
   render() {
     if (this.#all.size === 0) return;
-    const lesson = this.#all.get(this.place.title);
+    const onchange = ({ target }) => this.start(target.value);
     show(
       byId('lessons'),
       make(
         'select',
-        { id: 'lesson-choice', 'aria-label': 'Lessons', onchange: ({ target }) => this.start(target.value) },
-        make('option', { value: '' }, 'Lessons…'),
+        { id: 'lesson-choice', 'aria-label': 'Lessons', onchange },
+        make('option', { value: '', selected: !this.#step }, 'Lessons…'),
         [...this.#all.keys()].map((title, i) =>
-          make('option', { value: title, selected: title === lesson?.title }, `${i + 1}. ${title}`),
+          make('option', { value: title, selected: this.#step && title === this.place.title }, `${i + 1}. ${title}`),
         ),
       ),
     );
-    show(byId('lesson'), lesson?.steps[this.place.step] ? this.#card(lesson) : this.#invitation());
+    if (this.#activities.length > 0) {
+      show(byId('lesson'), make('h2', { id: 'lesson-busy' }, this.#activities[0]));
+      return;
+    }
+    if (this.#step) this.#observe();
+    show(byId('lesson'), this.#step ? this.#card() : this.#invitation());
   }
 
-  // Starts a lesson on a cluster without faults. An empty title leaves the current lesson.
-  async start(title) {
-    if (title && !(await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title))))) return;
-    for (const id of ['new-key', 'new-field']) if (title && byId(id)) byId(id).value = '';
-    Object.assign(this.place, { title, prediction: undefined, checkpoint: this.#page.checkpoint() });
-    this.#page.read = undefined;
-    this.#page.saved.call = undefined;
-    this.#goTo(0);
+  get #lesson() {
+    return this.#all.get(this.place.title);
   }
 
-  #goTo(step) {
+  get #step() {
+    return this.#lesson?.steps[this.place.step];
+  }
+
+  // The current task, or the task that decides the current question.
+  get #task() {
+    const step = this.#step;
+    return isTask(step) ? step : !step.why && this.#lesson.steps[this.place.step + 1];
+  }
+
+  get #scene() {
+    const { state, read, saved, backend } = this.#page;
+    return { state, read, backend, call: saved.call, begun: this.place.begun, idOf: (name) => this.stage.idOf(name) };
+  }
+
+  // Runs one piece of work at a time. Meanwhile, the card has no buttons, and no step ends.
+  #do(activity, work) {
+    this.#activities.push(activity);
+    this.render();
+    this.#work = this.#work.then(async () => {
+      this.stage.onWork();
+      await this.#page.attempt(work);
+      this.#activities.shift();
+      this.render();
+      byId('lesson').focus();
+    });
+    return this.#work;
+  }
+
+  #leave(close) {
+    if (!this.#step && this.#activities.length === 0) return close();
+    return this.#do('Removing the faults…', () => {
+      close();
+      return this.stage.leave();
+    });
+  }
+
+  // Shows the part of the page that a task needs. A task on another tab may need the form of the previous task.
+  #showTab({ keys }, tab) {
     const page = this.#page;
-    const clocks = Object.fromEntries(
-      page.state.nodes.map(({ id, status }) => [id, Number(status?.clock.counter ?? 0)]),
-    );
-    Object.assign(this.place, { step, result: undefined, clocks });
-    const next = this.#all.get(this.place.title)?.steps[step];
-    if (next?.commands.some(([verb]) => verb === 'get')) page.read = undefined;
-    if (next) page.onStep(next);
-    page.openTab(next?.until.length ? (next.tab ?? 'Data') : (page.view ?? page.tab).name);
+    if (!tab) page.resetViews();
+    for (const key of keys) page.pin(key);
+    page.openTab(tab ?? TABLE);
+  }
+
+  #enter(index) {
+    const { place } = this;
+    Object.assign(place, { step: index, begun: place.outcome?.marks ?? place.begun });
+    place.outcome = place.detour = undefined;
+    const step = this.#step;
+    if (isTask(step)) {
+      if (step.commands.some(({ words }) => words[0] === 'get')) this.#page.read = undefined;
+      this.stage.onTask(step);
+      this.#showTab(this.#lesson, step.tab);
+    }
+    this.render();
     byId('lesson').focus();
+  }
+
+  #next() {
+    const index = this.place.step + 1;
+    this.place.answer = undefined;
+    if (index < this.#lesson.steps.length) this.#enter(index);
+    else this.#leave(() => Object.assign(this.place, { step: index }));
+  }
+
+  // Resets the cluster and the page, and solves the tasks before a step.
+  async #replay(lesson, index) {
+    const { place, stage } = this;
+    const page = this.#page;
+    page.read = page.saved.call = undefined;
+    this.#showTab(lesson);
+    await stage.prepare(lesson);
+    await page.refresh();
+    place.begun = marksOf({ ...this.#scene, begun: undefined });
+    for (const task of lesson.steps.slice(0, index).filter(isTask)) {
+      await this.#solveOrFail(lesson, task);
+      place.begun = marksOf(this.#scene);
+    }
+    place.checkpoint = stage.checkpoint(lesson);
+  }
+
+  // Runs the solution of a task. Returns the condition that has remained unmet, if any.
+  async #perform(lesson, task) {
+    const unmet = () => unmetOf(this.#scene, [...task.while, ...task.until]);
+    if (task.tab) this.#showTab(lesson, task.tab);
+    for (const command of task.commands) await this.stage.perform(command);
+    return (await this.stage.reaches(() => !unmet(), task)) ? undefined : (unmet() ?? task.until[0]);
+  }
+
+  async #solveOrFail(lesson, task) {
+    const unmet = await this.#perform(lesson, task);
+    if (unmet)
+      throw new Error(
+        `The solution has not worked. ${this.stage.adviceFor(task) || this.#describeWait(unmet)} Click "Start again".`,
+      );
+  }
+
+  // Returns to the end of the previous task, as the reader has left it. Returns false if that is impossible or useless.
+  async #rewind() {
+    const { place, stage } = this;
+    this.#showTab(this.#lesson, this.#task.tab);
+    if (!(await stage.rewind(place.checkpoint, this.#lesson))) return false;
+    place.begun = marksOf(this.#scene);
+    return !unmetOf(this.#scene, this.#task.while);
+  }
+
+  #undo() {
+    return this.#do('Undoing the step…', async () => {
+      this.place.outcome = undefined;
+      if (!(await this.#rewind())) await this.#replay(this.#lesson, this.place.step);
+      this.#enter(this.place.step);
+    });
+  }
+
+  #solve() {
+    return this.#do('Solving the step…', async () => {
+      const [lesson, task] = [this.#lesson, this.#step];
+      const isSolved =
+        (await this.#rewind()) &&
+        (await this.#perform(lesson, task).then(
+          (unmet) => !unmet,
+          () => false,
+        ));
+      if (!isSolved) {
+        await this.#replay(lesson, this.place.step);
+        await this.#solveOrFail(lesson, task);
+      }
+      this.stage.onTask(task);
+      this.place.detour = undefined;
+      this.#end();
+    });
+  }
+
+  // Returns a sentence if the state lacks what the conditions of a task look at.
+  #blindnessOf({ tab }) {
+    const { view, prefix } = this.#page;
+    if (view && view.name !== tab) return 'Return to the Timeline.';
+    return !view && prefix !== '' && 'Clear the search box above the table.';
+  }
+
+  // Returns the change of the reader's place that the state calls for, if any.
+  #findChange() {
+    const { place } = this;
+    const task = this.#step && this.#task;
+    if (!task || place.detour || this.#blindnessOf(task) || !this.stage.isCurrent) return undefined;
+    const scene = this.#scene;
+    const broken = unmetOf(scene, task.while);
+    const isDone = task === this.#step && !broken && !unmetOf(scene, task.until);
+    if (place.outcome) {
+      // The outcome follows the cluster for as long as the conditions hold, so it never describes a passing moment.
+      place.outcome = isDone ? this.#outcome() : { ...place.outcome, isPast: true };
+      return undefined;
+    }
+    if (!broken) return isDone ? () => this.#end() : undefined;
+    const detour = `This step ${broken.isWanted ? 'works only while' : 'does not work if'} ${describe(scene, broken)}.`;
+    return () => Object.assign(place, { detour });
+  }
+
+  // The state may have been read for another view or prefix. So a change needs the confirmation of a new state.
+  async #observe() {
+    if (!this.#findChange() || this.#isConfirming) return;
+    this.#isConfirming = true;
+    await this.#page.refresh();
+    this.#isConfirming = false;
+    const change = this.#activities.length === 0 && this.#findChange();
+    if (!change) return;
+    change();
+    this.render();
+  }
+
+  #end() {
+    Object.assign(this.place, { outcome: this.#outcome(), checkpoint: this.stage.checkpoint(this.#lesson) });
+  }
+
+  #outcome() {
+    const [scene, task] = [this.#scene, this.#step];
+    const question = this.place.answer !== undefined && this.#lesson.steps[this.place.step - 1];
+    const truth = question && trueAnswerOf(scene, question);
+    const isAsPlanned = !question || truth?.isRight;
+    return {
+      result: fill(scene, task.result) || 'Done.',
+      verdict: question && this.#verdict(question, truth),
+      why: isAsPlanned ? fill(scene, task.why) : 'To see the usual result, click "Start again", and follow the steps exactly.',
+      marks: marksOf(scene),
+    };
+  }
+
+  #verdict({ answers }, truth) {
+    if (!truth) return 'An extra click has changed the experiment, so it has not tested your prediction.';
+    const given = answers[this.place.answer];
+    return fill(
+      this.#scene,
+      given === truth ? `You were right: ${truth.text}.` : `You said "${given.text}", but the answer is "${truth.text}".`,
+    );
+  }
+
+  // The next task decides a question without "why". A question with "why" is answered at once.
+  #answer(index) {
+    const question = this.#step;
+    this.place.answer = index;
+    if (!question.why) return this.#enter(this.place.step + 1);
+    const right = question.answers.find(({ isRight }) => isRight);
+    this.place.outcome = { verdict: this.#verdict(question, right), why: fill(this.#scene, question.why) };
+    return this.render();
   }
 
   // Offers the next lesson.
@@ -167,97 +296,58 @@ export class Lessons {
     const titles = [...this.#all.keys()];
     const done = titles.indexOf(this.place.title);
     const title = (done < 0 && this.suggested) || titles[done + 1];
+    const { keys } = this.#all.get(title) ?? {};
     return row(
       done < 0 ? 'New here? A lesson takes five minutes.' : `You have finished "${titles[done]}".`,
       title && button('lesson-start', `Start "${title}"`, () => this.start(title)),
+      keys?.length > 0 && hint(`It resets the ${keys.length > 1 ? 'keys' : 'key'} ${listOf(keys)}.`),
     );
   }
 
-  #card({ title, steps }) {
-    const page = this.#page;
-    const { place } = this;
-    const step = steps[place.step];
-    const isTask = step.answers.length === 0;
-    if (isTask && place.result === undefined && step.until.every(({ holds }) => holds(page))) {
-      Object.assign(place, { result: fill(page, step.result), checkpoint: page.checkpoint() });
-    }
-    const next = () => {
-      place.prediction = undefined;
-      this.#goTo(place.step + 1);
-    };
-    const body =
-      place.result !== undefined
-        ? [
-            this.#outcome(step),
-            row(button('lesson-next', place.step + 1 < steps.length ? 'Next' : 'Finish', next, { class: 'primary' })),
-          ]
-        : [
-            make('p', {}, fill(page, step.text)),
-            row(isTask ? this.#help(step) : step.answers.map((answer, i) => this.#answer(step, answer, i))),
-          ];
+  #card() {
+    const { title, steps } = this.#lesson;
+    const { step, outcome } = this.place;
     return [
       row(
         make('h2', {}, title),
-        hint(`step ${place.step + 1} of ${steps.length}`),
+        hint(`step ${step + 1} of ${steps.length}`),
         button('lesson-again', 'Start again', () => this.start(title), { class: 'plain' }),
         button('lesson-leave', 'Leave', () => this.start(''), { class: 'plain' }),
       ),
-      body,
+      outcome
+        ? [
+            outcome.result && make('p', { id: 'lesson-result' }, `✓ ${outcome.result}`),
+            make('p', { id: 'lesson-why' }, outcome.verdict && make('b', {}, `${outcome.verdict} `), outcome.why),
+            row(
+              button('lesson-next', step + 1 < steps.length ? 'Next' : 'Finish', () => this.#next(), { class: 'primary' }),
+              outcome.isPast && hint('That was the end of this step. The state has changed since.'),
+            ),
+          ]
+        : [make('p', {}, fill(this.#scene, this.#step.text)), row(this.#controls())],
     ];
   }
 
-  // The next task decides a question without "why". A question with "why" is answered at once.
-  #answer(step, answer, i) {
-    return button(`answer-${i}`, fill(this.#page, answer), () => {
-      this.place.prediction = { given: answer, right: step.right };
-      if (!step.why) return this.#goTo(this.place.step + 1);
-      this.place.result = '';
-      return this.render();
-    });
-  }
-
-  #help(step) {
-    const { commands, until } = step;
-    const page = this.#page;
-    const { checkpoint } = this.place;
-    const undo = async () => {
-      await page.attempt(() => page.rewind(checkpoint));
-      this.#goTo(this.place.step);
-    };
-    const solve = async () => {
-      if (checkpoint) await undo();
-      for (const words of commands) {
-        if (!(await page.run(words.map((word, i) => (i < 3 && word.length === 1 && nodeOf(page, word).id) || word))))
-          return;
-      }
-    };
+  #controls() {
+    const step = this.#step;
+    const { detour } = this.place;
+    if (!isTask(step) && !detour)
+      return step.answers.map(({ text }, i) => button(`answer-${i}`, fill(this.#scene, text), () => this.#answer(i)));
     return [
-      hint(
-        this.place.prediction && 'Now test your prediction. ',
-        fill(page, until.find(({ holds }) => !holds(page)).text),
-        ' ',
-        page.adviceFor(step),
-      ),
-      checkpoint && button('lesson-undo', 'Undo this step', undo),
-      commands.length > 0 && button('lesson-solve', 'Do it for me', solve),
+      detour
+        ? make('p', { id: 'lesson-detour', class: 'bad' }, `${detour} Undo the step to continue.`)
+        : hint(this.place.answer !== undefined && 'Now test your prediction. ', this.#describeNeed(step)),
+      button('lesson-undo', 'Undo this step', () => this.#undo()),
+      isTask(step) && button('lesson-solve', 'Do it for me', () => this.#solve()),
     ];
   }
 
-  #outcome(step) {
-    const { result, prediction } = this.place;
-    const verdict =
-      prediction &&
-      (prediction.given === prediction.right
-        ? `You were right: ${prediction.right}.`
-        : `You said "${prediction.given}", but the answer is "${prediction.right}".`);
-    return [
-      step.answers.length === 0 && make('p', { id: 'lesson-result' }, `✓ ${result || 'Done.'}`),
-      make(
-        'p',
-        { id: 'lesson-why' },
-        verdict && make('b', {}, `${fill(this.#page, verdict)} `),
-        fill(this.#page, step.why),
-      ),
-    ];
+  #describeNeed(task) {
+    const unmet = unmetOf(this.#scene, task.until);
+    const advice = this.stage.adviceFor(task) || 'After a wrong click, undo the step.';
+    return this.#blindnessOf(task) || `${unmet ? this.#describeWait(unmet) : 'Checking…'} ${advice}`;
+  }
+
+  #describeWait(condition) {
+    return `Waiting ${condition.isWanted ? 'until' : 'while'} ${describe(this.#scene, condition)}.`;
   }
 }
