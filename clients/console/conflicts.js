@@ -129,7 +129,7 @@ export class ConflictsView {
       ),
       matches.length > 0
         ? this.#list(matches)
-        : make('p', { class: 'empty' }, conflicts.length > 0 ? 'No conflict matches.' : 'There are no conflicts.'),
+        : !error && make('p', { class: 'empty' }, conflicts.length > 0 ? 'No conflict matches.' : 'There are no conflicts.'),
       hint(
         'A conflict is a pair of concurrent writes. All nodes choose the same winner, and the ledger keeps the loser. ',
         dropped > 0 && `The ledger was full, and has dropped about ${countOf(dropped, 'conflict')}.`,

@@ -158,6 +158,12 @@ class Page:
         self._browser.events.clear()
         return own
 
+    def requests(self):
+        """Returns the addresses that this page has requested since the last take_events."""
+        self.value("0")  # Receives the pending events.
+        return [event["params"]["request"]["url"] for event in self._browser.events
+                if event.get("sessionId") == self._session and event["method"] == "Network.requestWillBeSent"]
+
     def value(self, expression):
         answer = self.call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
         if "exceptionDetails" in answer:
@@ -177,10 +183,11 @@ class Page:
     def mouse(self, kind, x, y, **more):
         self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, **more)
 
-    def click(self, x, y):
+    def click(self, x, y, count=1):
+        """With count=2, makes only the second click of a double click."""
         self.mouse("mouseMoved", x, y)
         for kind in ("mousePressed", "mouseReleased"):
-            self.mouse(kind, x, y, button="left", clickCount=1)
+            self.mouse(kind, x, y, button="left", clickCount=count)
 
     def press(self, key):
         more = {"key": key}
@@ -249,6 +256,8 @@ class FirefoxPage(Page):
     def reload(self):
         self.call("Refresh")
 
-    def click(self, x, y):
+    def click(self, x, y, count=1):
+        """With count=2, makes a whole double click."""
         actions = [{"type": "pointerMove", "x": round(x), "y": round(y)}, {"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0}]
-        self.call("PerformActions", actions=[{"type": "pointer", "id": "mouse", "actions": actions}])
+        self.call("PerformActions", actions=[{"type": "pointer", "id": "mouse", "actions": actions + actions[1:] * (count - 1)}])
+        self.call("ReleaseActions")  # Otherwise the next click could count as a part of a double click.

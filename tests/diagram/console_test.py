@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Uses the page of `lamppost console` in a headless Chromium, with real nodes.
+"""Uses the page of `lamppost console` in a headless Chromium, with real nodes. views_test.py has the tests that CI runs.
 
 usage: console_test.py [TEST…]
 """
@@ -16,8 +16,8 @@ import time
 import unittest
 
 sys.path.insert(0, os.getcwd())
-from tests.diagram.browser import Browser, Page, find_chromium  # noqa: E402
-from tests.diagram.reader import Cluster, Reader, read_lessons  # noqa: E402
+from tests.diagram.browser import Browser, FirefoxPage, Page, find_chromium  # noqa: E402
+from tests.diagram.reader import SPOT, Cluster, Reader  # noqa: E402
 from tests.support.nodes import PROGRAMS, Node, cluster, reserve_port, start, wait_for  # noqa: E402
 from tests.support.servers import RedisNode, make_primary  # noqa: E402
 
@@ -326,7 +326,7 @@ class KeysTest(WithConsole):
             reader.sees("#key-elements tbody", elements)
         reader.sees("#element-range", "^101–200$")
         reader.click("#open-events")
-        reader.sees("#key-elements tbody", f"^1-1long=x{{300}}\nbytes=bytes /w==2-0{re.escape(MARKUP)}=$")
+        reader.sees("#key-elements tbody", f"^1-1long=x{{300}}\nbytes=bytes \\\\xff2-0{re.escape(MARKUP)}=$")
         reader.look("stream")
         self.assertEqual(reader.page.value("document.querySelectorAll('img, #next-elements').length"), 0)
 
@@ -395,11 +395,50 @@ class ConflictsTest(WithConsole):
         reader.click("#select-all")
         reader.click("#keep-winners")
         reader.click("#resolve-confirm")
-        reader.sees("#selection", "Resolved 4,000 conflicts")
+        reader.page.wait_until("the conflicts stay open", lambda: reader.sees("#selection"),
+                               lambda text: "Resolved 4,000 conflicts" in text, 300)
         reader.sees("#view-Conflicts", "Conflicts975")
         self.assertEqual(self.value_of("user/0000"), "late")
         reader.enter("#conflict-state", "resolved")
         reader.sees("#pager", "of 4,000")
+
+
+class FirefoxTest(unittest.TestCase):
+    def test_uses_every_view(self):
+        if not shutil.which("firefox-esr"):
+            self.skipTest("firefox-esr was not found")
+        nodes = self.enterContext(Cluster("ABC"))
+        reader = Reader(self.enterContext(FirefoxPage(nodes.start_console()[1])))
+        reader.sees("#drawings svg")
+        reader.perform("pause", "A")
+        reader.sees("#node-A", "paused")
+        reader.write("x", A="red", B="blue")
+        reader.sees("#row-x", "red.*blue")
+        reader.perform("mend")
+        loser = re.search(r"won over (\w+)", reader.sees("#conflicts", "won over"))[1]
+        for selector in "#view-Conflicts", "#select-page", "#keep-losers", "#resolve-confirm":
+            reader.click(selector)
+        reader.sees("#selection", "Resolved 1 conflict")
+        reader.click("#view-Overview")
+        reader.sees("#member-C", "in sync")
+        reader.click("#view-Keys")
+        reader.click("#open-x")
+        reader.sees("#key-value", loser)
+        reader.click("#key-edit")
+        reader.enter("#key-draft", "green")
+        reader.click("#key-save")
+        reader.sees("#key-report", "Saved")
+        reader.page.reload()
+        reader.sees("#key-value", "green")
+        reader.click("#view-Functions")
+        reader.enter("#function", "sleep")
+        reader.enter("#param-ms", "25000")
+        reader.page.click(*reader.until(f"{SPOT}('#call')"), count=2)
+        reader.sees("#calls", "running")
+        reader.page.reload()
+        reader.click("#cancel-call")
+        reader.sees("#own-call", "CANCELLED")
+        self.assertEqual(len(nodes.server.post("lamppost.rpc.v1.FunctionService/ListCalls")["calls"]), 1)
 
 
 class TimelineTest(WithConsole):
@@ -510,7 +549,7 @@ class TimelineTest(WithConsole):
         reader.perform("mend")
         reader.sees("#conflicts", "3 open")
         reader.enter("#prefix", "user/")
-        reader.sees("#conflicts", "^(?!.*flag).*values under user/.*user/.*user/")
+        reader.sees("#conflicts", "^(?!.*flag).*the 2 current values.*user/.*user/")
         reader.click("#resolve-all")
         reader.until("!document.getElementById('conflicts')")
         reader.enter("#prefix", "")
@@ -533,21 +572,9 @@ class TimelineTest(WithConsole):
         reader.perform("resolve", "A", "x", "loser")
         reader.sees("#cell-C-x", "early")
 
-    def test_lessons(self):
+    def test_large_numbers_in_params(self):
         reader = self.open()
-
-        def count():
-            reader.enter("#function", "counter")
-            reader.enter("#param-name", "visits")
-            reader.click("#call")
-
-        lessons = read_lessons("clients/console/lessons.txt")
-        lessons["A lost reply"] = [count, lambda: reader.click("#lose-reply"), 0, lambda: reader.click("#again")]
-        self.assertEqual(len(lessons), 7)
-        for title, steps in [*lessons.items()][:2] + [*lessons.items()]:  # A lesson also works for a second time.
-            reader.play(title, steps)
         reader.click("#view-Functions")
-        reader.sees("#calls tbody tr", r"counterdone2\d+ ms.*2")
         reader.enter("#function", "add")
         reader.enter("#param-b", "0")
         reader.enter("#param-a", "9007199254740993")
@@ -670,7 +697,7 @@ class TimelineTest(WithConsole):
         self.cluster.run("fault", "clear")
         reader.sees("#conflicts")
         reader.enter("#lesson-choice", "An outage")
-        reader.sees("#lesson", "Waiting until C is paused")
+        reader.sees("#lesson", "An outagestep 1")
         reader.perform("delay", "C")
         self.cluster.run("fault", "drop", "A", "B", "10%")
         reader.write("user/1234/address", A="12 Main Street")

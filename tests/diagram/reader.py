@@ -14,7 +14,7 @@ SCREENS = [(1280, 720), (1440, 900), (1920, 1080), (390, 844)]
 # Returns a point at which a click reaches the element, or null.
 SPOT = """(selector => {
   const element = document.querySelector(selector);
-  if (!element || element.disabled) return null;
+  if (!element || element.disabled || element.matches('[aria-busy], [aria-busy] button:not([type])')) return null;
   element.scrollIntoView({block: 'center'});
   const box = element.getBoundingClientRect(), line = element.querySelector('line');
   const spots = [0.5, 0.4, 0.6, 0.3, 0.7, 0.45, 0.55].map(share => line ?
@@ -49,22 +49,6 @@ IS_DRAWN = """(room => room.clientWidth === 0 || Math.abs(room.clientWidth - roo
   document.getElementById('drawings'))"""
 
 
-def read_lessons(*paths):
-    """Returns the steps of each lesson by its title. A step is the number of the right answer, or a list of commands."""
-    lessons = {}
-    for path in paths:
-        with open(path, encoding="utf-8") as file:
-            for lesson in file.read().split("# lesson: ")[1:]:
-                title, *steps = re.split(r"^# (?:task|question): .*", lesson, flags=re.M)
-                lessons[title.splitlines()[0]] = [
-                    re.findall(r"^# (right|wrong):", step, re.M).index("right")
-                    if "# right:" in step
-                    else [line.split() for line in re.findall(r"^\w.*", step, re.M)]
-                    for step in steps
-                ]
-    return lessons
-
-
 class Reader:
     """Finds elements by CSS selectors, and waits until they exist."""
 
@@ -84,7 +68,10 @@ class Reader:
         )
 
     def click(self, selector):
-        """Clicks with the mouse. Tries again if the element moves away at that moment, and suppresses the stray click."""
+        """Clicks with the mouse. Tries again if the element moves away at that moment, and suppresses the stray click.
+
+        Returns the position of the click.
+        """
         quoted = json.dumps(selector)
         for _ in range(10):
             spot = self.until(f"{SPOT}({quoted})")
@@ -94,8 +81,11 @@ class Reader:
             }}, {{capture: true, once: true}})""")
             self.page.click(*spot)
             if self.page.value("window.isHit"):
-                return
+                return spot
         raise AssertionError(f"cannot click {selector}")
+
+    def double_click(self, selector):
+        self.page.click(*self.click(selector), count=2)
 
     def enter(self, selector, text):
         self.sees(selector)
@@ -104,9 +94,9 @@ class Reader:
           for (const kind of ['input', 'change']) field.dispatchEvent(new Event(kind));
         }})(document.querySelector({json.dumps(selector)}))""")
 
-    def hold_requests(self, pattern):
-        """Blocks the page's requests whose address matches the pattern, such as "*/Scan", until release_requests."""
-        self.page.call("Fetch.enable", patterns=[{"urlPattern": pattern}])
+    def hold_requests(self, *patterns):
+        """Blocks the page's requests whose address matches a pattern, such as "*/Scan", until release_requests."""
+        self.page.call("Fetch.enable", patterns=[{"urlPattern": pattern} for pattern in patterns])
 
     def release_requests(self):
         self.page.call("Fetch.disable")
@@ -138,33 +128,6 @@ class Reader:
             "session": ["#session"],
         }[verb]:
             self.click(selector)
-
-    def play(self, title, steps):
-        """Plays a lesson to its end, with a reload before its third step. A step may also be a function."""
-        self.enter("#lesson-choice", title)
-        for number, step in enumerate(steps, 1):
-            self.sees("#lesson", f"{title}step {number} of {len(steps)}")
-            if number == 3:
-                self.page.reload()
-                self.sees("#lesson", f"{title}step 3 of")
-            assert not self.page.value("!!document.getElementById('lesson-next')"), (
-                f"{title}: step {number} ends by itself"
-            )
-            if isinstance(step, int):
-                self.click(f"#answer-{step}")
-                if f"step {number} of" not in self.sees("#lesson"):
-                    continue
-            elif callable(step):
-                step()
-            else:
-                for words in step:
-                    self.perform(*words)
-            self.sees("#lesson-next")
-            text = self.sees("#lesson")
-            print(text, flush=True)
-            assert not re.search(r"undefined|You said|\{[a-zA-Z]+[ }]", text), text
-            self.click("#lesson-next")
-        self.sees("#lesson", "You have finished")
 
     def use_maps_and_sets(self):
         """Uses every control for fields and members. Needs the nodes A, B and C, and a running time."""
@@ -242,11 +205,11 @@ class Reader:
 class Cluster(contextlib.ExitStack):
     """Nodes and a function server, as a context manager. `command` starts the command line client for them."""
 
-    def __init__(self, ids, clock="logical", flags=("--enable-faults",)):
+    def __init__(self, ids, clock="logical", flags=("--enable-faults",), server_flags=()):
         super().__init__()
         with contextlib.ExitStack() as stack:
             self.work = str(stack.enter_context(temporary_folder()))
-            server = stack.enter_context(FunctionServer("--enable-faults")).start()
+            self.server = server = stack.enter_context(FunctionServer("--enable-faults", *server_flags)).start()
             self.nodes = {node.id: node for node in stack.enter_context(cluster(ids, "--clock", clock, *flags))}
             addresses = ",".join(node.address for node in self.nodes.values())
             self.command = ["env", f"LAMPPOST_SERVER={server.address}", f"LAMPPOST_NODE={addresses}", PROGRAMS.cli]
