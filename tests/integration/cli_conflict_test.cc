@@ -82,6 +82,20 @@ TEST_F(CliConflict, ListsAndResolvesConflicts) {
   EXPECT_EQ(RunAt("B", {"get", "y"}).out, "agreed\n");
 }
 
+TEST_F(CliConflict, ReplacesALaterValueOnlyWithForce) {
+  CauseConflict("x");
+  const std::string loser = Listed("A")["conflicts"][0]["loser"]["value"]["text"];
+  ASSERT_OK(cluster_->client("A")->Put("x", "later").status());
+  for (const std::string keep : {"loser", "agreed"}) {
+    const Finished refused = RunAt("A", {"conflicts", "resolve", "x", "--keep", keep});
+    EXPECT_NE(refused.exit_code, 0);
+    EXPECT_THAT(refused.err, AllOf(HasSubstr("has changed since the conflict"), HasSubstr("--force")));
+  }
+  EXPECT_EQ(RunAt("A", {"get", "x"}).out, "later\n");
+  EXPECT_EQ(RunAt("A", {"conflicts", "resolve", "x", "--keep", "loser", "--force"}).exit_code, 0);
+  EXPECT_EQ(RunAt("A", {"get", "x"}).out, loser + "\n");
+}
+
 TEST_F(CliConflict, SelectsALostWriteByVersionWhenAKeyHasSeveral) {
   CauseConflict("x");
   CauseConflict("x");

@@ -104,7 +104,7 @@ class LedgerTest(TwoPrimariesTest):
         self.cli("conflicts", "resolve", "--all", "--keep", "loser")
         self.assertEqual(self.a.pipeline(*reads), [b"6"] * 4)
 
-    def test_spares_an_element_that_has_changed_since_unless_it_is_named(self):
+    def test_spares_an_element_that_has_changed_since_unless_it_is_forced(self):
         self.a.call("HSET", "cart", "tea", 10)
         with self.apart(conflicts=2):
             self.b.pipeline("HINCRBY cart tea 5", "HSET cart milk 1")
@@ -114,7 +114,9 @@ class LedgerTest(TwoPrimariesTest):
         self.assertEqual(self.a.call("HMGET", "cart", "milk", "tea"), [b"1", b"100"])
         with self.assertRaisesRegex(AssertionError, "1 conflict stays open"):
             self.restore("cart")
-        self.restore("cart", "--field", "tea")
+        with self.assertRaisesRegex(AssertionError, "element tea of key cart has changed since the conflict"):
+            self.restore("cart", "--field", "tea")
+        self.restore("cart", "--field", "tea", "--force")
         self.assertEqual(self.a.call("HGET", "cart", "tea"), b"15")
 
     def test_a_number_in_a_list_selects_only_one_element(self):

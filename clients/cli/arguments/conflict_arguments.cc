@@ -42,6 +42,11 @@ CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
       ->add_option("--loser", arguments->loser,
                    "Resolve only the conflict that VERSION lost, such as 25@B.1 [all open conflicts]")
       ->type_name("VERSION");
+  resolve
+      ->add_flag(
+          "--force", arguments->is_forced,
+          "Replace the value of KEY, or of the selected element, even if it has changed since the conflict")
+      ->excludes("--prefix", "--all");
   resolve->final_callback([arguments] { arguments->action = ConflictAction::kResolve; });
   // Last, because CLI11 2.7 rejects a positional argument whose name the parent command already has.
   conflicts->add_option("KEY", arguments->key, "Show the conflicts of this key in detail")->check(AnyText());

@@ -22,8 +22,9 @@ struct ConflictArguments {
   std::string key;                    // Empty: all keys, or those with the prefix.
   std::optional<std::string> prefix;  // For kList and kResolve, instead of the key.
   ConflictFilter filter = ConflictFilter::kAll;
-  std::string keep;   // For kResolve: "loser", "winner" or a value as for put.
-  std::string loser;  // For kResolve: a version as `conflicts` shows it. Empty: all.
+  std::string keep;        // For kResolve: "loser", "winner" or a value as for put.
+  std::string loser;       // For kResolve: a version as `conflicts` shows it. Empty: all.
+  bool is_forced = false;  // For kResolve: also replace a value that has changed since its conflict.
 };
 
 // Adds the commands. `arguments` must outlive the app. Returns `conflicts resolve`, to which the caller adds
