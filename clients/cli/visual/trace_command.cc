@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
@@ -348,13 +349,6 @@ Event NodeEvent(Event::Kind kind, const std::string& node_id, int64_t unix_us, s
   return event;
 }
 
-// Returns the end of a process whose stream has ended with this status.
-Event EndOf(const std::string& node_id, const absl::Status& status, int64_t unix_us) {
-  const bool is_shutdown = ErrorReason(status) == reasons::kShuttingDown;
-  return NodeEvent(is_shutdown ? Event::Kind::kStop : Event::Kind::kCrash, node_id, unix_us,
-                   is_shutdown ? "stopped" : "the connection broke without a shutdown");
-}
-
 // A sender may not know the receiver's id yet. Takes such ids from the events of the receivers, if those were
 // traced.
 void NameReceivers(std::vector<Event>* events) {
@@ -372,6 +366,26 @@ void NameReceivers(std::vector<Event>* events) {
 }
 
 }  // namespace
+
+bool StreamEnd::OnFailedReconnect(const absl::Status& status) {
+  return absl::StrContains(status.message(), "connection refused") && OnNewProcess();
+}
+
+// A process that has fallen silent may have been shut down while it was cut off.
+bool StreamEnd::OnNewProcess() {
+  if (absl::IsDeadlineExceeded(status_) || ErrorReason(status_) == reasons::kShuttingDown) return false;
+  return !std::exchange(is_crash_, true);
+}
+
+Event StreamEnd::ToEvent(const std::string& node_id, uint64_t counter) const {
+  if (is_crash_)
+    return NodeEvent(Event::Kind::kCrash, node_id, unix_us_, "the connection broke without a shutdown");
+  if (ErrorReason(status_) == reasons::kShuttingDown)
+    return NodeEvent(Event::Kind::kStop, node_id, unix_us_, "stopped");
+  Event note = NodeEvent(Event::Kind::kNote, node_id, unix_us_, "is unreachable (down or partitioned)");
+  note.counter = counter;
+  return note;
+}
 
 TracePrinter::TracePrinter(const std::vector<DirectoryEntry>& nodes, diagram::KeyFilter keys,
                            client::TimeSource* time)
@@ -396,6 +410,9 @@ void TracePrinter::OnMessage(size_t index, const kv::v1::TraceResponse& message)
   absl::MutexLock lock(&mutex_);
   Node& node = nodes_[index];
   const bool is_new_process = node.boot_id != message.boot_id();
+  if (is_new_process && node.end && node.end->OnNewProcess())
+    Hold(node.counter, node.end->ToEvent(node.node_id, node.counter));
+  node.end.reset();
   if (is_new_process) node.counter = message.clock().counter();
   if (is_new_process) node.primary.reset();
   if (is_new_process && (node.boot_id || (node.is_broken && MicrosOf(message.started_at()) > began_unix_us_)))
@@ -418,9 +435,11 @@ void TracePrinter::OnMessage(size_t index, const kv::v1::TraceResponse& message)
 void TracePrinter::OnBroken(size_t index, const absl::Status& status) {
   absl::MutexLock lock(&mutex_);
   Node& node = nodes_[index];
-  if (std::exchange(node.is_broken, true) || !node.boot_id) return;
+  node.is_broken = true;
+  if (!node.boot_id || (node.end && !node.end->OnFailedReconnect(status))) return;
+  if (!node.end) node.end.emplace(status, absl::ToUnixMicros(absl::Now()));
   node.has_gap = false;
-  Hold(node.counter, EndOf(node.node_id, status, absl::ToUnixMicros(absl::Now())));
+  Hold(node.counter, node.end->ToEvent(node.node_id, node.counter));
 }
 
 std::string TracePrinter::TakeLines(int64_t held_ms) {
@@ -458,14 +477,15 @@ void TraceRecorder::OnMessage(size_t node_index, const kv::v1::TraceResponse& me
   Node& node = nodes_[node_index];
   const bool is_known = !node.processes.empty() && node.processes.back().boot_id == message.boot_id();
   if (!is_known) {
+    if (!node.processes.empty() && node.processes.back().end) node.processes.back().end->OnNewProcess();
     Process process;
     process.boot_id = message.boot_id();
     process.started_unix_us = MicrosOf(message.started_at());
     node.processes.push_back(std::move(process));
   }
   Process& process = node.processes.back();
-  if (message.left_out() > 0 || process.is_broken) process.AddGap();
-  process.is_broken = false;
+  if (message.left_out() > 0 || process.end) process.AddGap();
+  process.end.reset();
   for (const TraceEvent& event : message.events()) {
     if (!event.keys().empty() || event.kind() == kv::v1::TRACE_EVENT_KIND_REQUEST)
       load_ += event.kind() == kv::v1::TRACE_EVENT_KIND_WRITE ? event.entries() : 1;
@@ -514,10 +534,12 @@ void TraceRecorder::OnBroken(size_t node_index, const absl::Status& status) {
     if (node.missed_unix_us == 0) node.missed_unix_us = absl::ToUnixMicros(absl::Now());
     return;
   }
-  if (node.processes.back().is_broken) return;
-  node.processes.back().is_broken = true;
-  node.processes.back().ended = status;
-  node.processes.back().ended_unix_us = absl::ToUnixMicros(absl::Now());
+  std::optional<StreamEnd>& end = node.processes.back().end;
+  if (end) {
+    end->OnFailedReconnect(status);
+  } else {
+    end.emplace(status, absl::ToUnixMicros(absl::Now()));
+  }
 }
 
 bool TraceRecorder::AwaitAll(int64_t timeout_ms) {
@@ -562,7 +584,7 @@ size_t TraceRecorder::Load() const {
 void TraceRecorder::AddGaps() {
   absl::MutexLock lock(&mutex_);
   for (Node& node : nodes_) {
-    if (!node.processes.empty() && !node.processes.back().is_broken) node.processes.back().AddGap();
+    if (!node.processes.empty() && !node.processes.back().end) node.processes.back().AddGap();
   }
 }
 
@@ -666,7 +688,10 @@ std::vector<Event> TraceRecorder::Events(diagram::Quiet quiet) const {
     for (const Process& process : node.processes) {
       AddStart(node, process, &events);
       AddEvents(node, process, names, faults, quiet, &events);
-      if (process.is_broken) events.push_back(EndOf(node.node_id, process.ended, process.ended_unix_us));
+      if (!process.end) continue;
+      const auto latest = std::find_if_not(process.events.rbegin(), process.events.rend(), IsMessageFault);
+      events.push_back(
+          process.end->ToEvent(node.node_id, latest == process.events.rend() ? 0 : latest->counter()));
     }
   }
   NameReceivers(&events);

@@ -52,6 +52,26 @@ class TraceWriter {
   std::vector<Target> targets_;
 };
 
+// What a trace can tell about a process whose stream has broken. A network partition also breaks the stream,
+// so a crash needs evidence: the connection was closed, and then the port is closed or belongs to a new
+// process.
+class StreamEnd {
+ public:
+  StreamEnd(absl::Status status, int64_t unix_us) : status_(std::move(status)), unix_us_(unix_us) {}
+
+  // Both return whether they have just revealed a crash.
+  bool OnFailedReconnect(const absl::Status& status);
+  bool OnNewProcess();
+
+  // Returns a stop, a crash, or a note that the node is unreachable. `counter` is the node's latest one.
+  diagram::Event ToEvent(const std::string& node_id, uint64_t counter) const;
+
+ private:
+  absl::Status status_;
+  int64_t unix_us_;
+  bool is_crash_ = false;
+};
+
 // Turns the streams of several nodes into lines, as the events happen.
 //
 // The streams have different delays, so a receipt may arrive before its sending. The printer therefore holds
@@ -77,6 +97,7 @@ class TracePrinter : public client::TraceReceiver {
     std::optional<uint64_t> boot_id;
     uint64_t counter = 0;  // Of its latest event or message.
     bool is_broken = false;
+    std::optional<StreamEnd> end;        // While the stream of a known process is broken.
     std::optional<std::string> primary;  // By its latest PAIR note.
     bool has_gap = false;                // Its latest line says that events are missing.
   };
@@ -141,10 +162,8 @@ class TraceRecorder : public client::TraceReceiver {
     uint64_t boot_id = 0;
     int64_t started_unix_us = 0;
     std::vector<kv::v1::TraceEvent> events;
-    std::vector<size_t> gaps;  // Indices of events before which others may be missing; ascending.
-    absl::Status ended;        // Why the stream ended.
-    int64_t ended_unix_us = 0;
-    bool is_broken = false;
+    std::vector<size_t> gaps;      // Indices of events before which others may be missing; ascending.
+    std::optional<StreamEnd> end;  // While the stream is broken.
 
     // Keeps the events in the order of their counters.
     void Add(const kv::v1::TraceEvent& event);

@@ -228,6 +228,39 @@ TEST_F(TraceRecorderTest, RecordsACrashAndARestart) {
   Consistent();
 }
 
+TEST_F(TraceRecorderTest, RecordsACrashOnlyOnceThePortIsClosed) {
+  a_.Write("x");
+  DeliverAll();
+  recorder_.OnBroken(0, ConnectionLost());
+  recorder_.OnBroken(0, absl::UnavailableError("no route to host"));
+  EXPECT_THAT(LaneOf(recorder_.Events(), "A"), ElementsAre("write 1", "note 1"));
+  Consistent();
+  recorder_.OnBroken(0, absl::UnavailableError("connection refused"));
+  EXPECT_THAT(LaneOf(recorder_.Events(), "A"), ElementsAre("write 1", "crash 0"));
+}
+
+TEST_F(TraceRecorderTest, RecordsNoCrashOfANodeThatHasFallenSilent) {
+  a_.Write("x");
+  DeliverAll();
+  recorder_.OnBroken(0, absl::DeadlineExceededError("silent"));
+  FakeProcess again("A", 11, 100);
+  again.Write("y");
+  recorder_.OnMessage(0, again.Take());
+  EXPECT_THAT(LaneOf(recorder_.Events(), "A"), ElementsAre("write 1", "note 1", "start 0", "write 101"));
+  Consistent();
+}
+
+TEST_F(TraceRecorderTest, PrinterTellsALostConnectionFromACrash) {
+  StillTime time;
+  TracePrinter printer({{"A", {}}}, {}, &time);
+  printer.OnMessage(0, a_.Take());
+  printer.OnBroken(0, ConnectionLost());
+  EXPECT_THAT(printer.TakeLines(/*held_ms=*/0),
+              ::testing::EndsWith("is unreachable (down or partitioned)\n"));
+  for (int i = 0; i < 2; ++i) printer.OnBroken(0, absl::UnavailableError("connection refused"));
+  EXPECT_THAT(printer.TakeLines(/*held_ms=*/0), ::testing::MatchesRegex("[^\n]* A +crashes\n"));
+}
+
 TEST_F(TraceRecorderTest, RecordsAShutdownAsAStop) {
   a_.Write("x");
   DeliverAll();

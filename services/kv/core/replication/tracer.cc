@@ -28,6 +28,8 @@ std::string ShownOf(const Version& version) {
   if (!version.value) return version.replaces_expired ? " expired" : " deleted";
   if (version.value->kind == Value::Kind::kText)
     return absl::StrCat(" = ", Shortened(version.value->bytes, kValueShownBytesMax));
+  // A header has the size that its writer saw, but a merge has not counted the elements of both sides.
+  if (version.IsHeader() && IsMerge(version)) return absl::StrCat(" = ", NameOf(version.value->kind));
   if (version.IsHeader())
     return absl::StrCat(" = ", NameOf(version.value->kind), " of ", AmendmentsOf(version).size);
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
