@@ -1,15 +1,16 @@
-// Connects the console's page to a simulated cluster. clients/console/backend.js describes run, read, draw and prepare.
+// Connects the console's page to a simulated cluster. clients/console/backend.js describes run, read and draw.
+import { errorOf } from '../clients/console/lesson_text.js';
 import { identityOf, isWrite, withWholeVerb } from '../clients/console/state.js';
-import { Core, Recording, Timeline } from './core.js';
+import { commandsOf, Core, Recording, Timeline } from './core.js';
 
 const KEYS_MAX = 20;
 const CONFLICTS_MAX = 20;
 const WALL_MS = Date.UTC(2030, 0, 1, 12); // The wall clocks at the beginning.
 
 // Returns the commands that start a cluster of this size.
-export function setUp(count, tuning = '') {
+export function setUp(count) {
   const ids = [...'ABCDEFG'.slice(0, count)].join(' ');
-  return `tuning wall_ms=${WALL_MS}\n${tuning}cluster ${ids}\nquietly start ${ids}\nquietly stabilize\n`;
+  return `tuning wall_ms=${WALL_MS}\ncluster ${ids}\nquietly start ${ids}\nquietly stabilize\n`;
 }
 
 const escaped = (word) =>
@@ -18,24 +19,25 @@ const escaped = (word) =>
 export class Backend {
   timeline; // A Timeline or a Recording.
   traps = new Map(); // For the nodes that crash during their next write: "commit" or "send".
-  #module;
+  module; // The compiled core.
   #waiting; // A read that waits for its session: {words, resolve}.
   #drawn = {};
 
   constructor(module) {
-    this.#module = module;
+    this.module = module;
   }
 
-  // Replaces the cluster by that of a script or a recording.
+  // Replaces the cluster by that of a script or a recording. After an error, nothing has changed.
   open(text) {
-    this.timeline = text.startsWith('{') ? new Recording(this.#module, text) : new Timeline(this.#module, text);
-    this.traps.clear();
-    this.#endWait();
+    if (text.startsWith('{')) return this.#replace(new Recording(this.module, text));
+    const timeline = new Timeline(this.module, commandsOf(text));
+    if (timeline.mistakes.length > 0) throw errorOf(timeline.mistakes);
+    return this.#replace(timeline);
   }
 
   // As `open`, but a read that waits for its session continues to wait.
   rewind({ text, first }) {
-    this.timeline = new Timeline(this.#module, text);
+    this.timeline = new Timeline(this.module, commandsOf(text));
     this.timeline.first = first ?? this.timeline.first;
     this.traps.clear();
   }
@@ -47,13 +49,21 @@ export class Backend {
 
   // Returns a golden script with its output. A list of commands becomes a script with one block for each.
   withOutput(text) {
-    return new Core(this.#module).ask('play', /^----$/m.test(text) ? text : text.replace(/^\w.*/gm, '$&\n----\n'));
+    return new Core(this.module).ask('play', /^----$/m.test(text) ? text : text.replace(/^\w.*/gm, '$&\n----\n'));
   }
 
-  prepare({ commands }) {
-    const own = commands.map((words) => `${words.map(escaped).join(' ')}\n`).join('');
-    const tuning = /^tuning .*\n/gm;
-    this.open(/^(cluster|node) /m.test(own) ? own : setUp(3, own.match(tuning)?.join('')) + own.replace(tuning, ''));
+  // Replaces the cluster by that at the beginning of a lesson. Skips the commands that fail; see Timeline.mistakes.
+  prepare({ line, commands }) {
+    const isTuning = ({ text }) => text.startsWith('tuning ');
+    const [wall, ...nodes] = commandsOf(setUp(3)).map(({ text }) => ({ line, text }));
+    this.#replace(
+      new Timeline(
+        this.module,
+        commands.some(({ text }) => /^(cluster|node) /.test(text))
+          ? commands
+          : [wall, ...commands.filter(isTuning), ...nodes, ...commands.filter((command) => !isTuning(command))],
+      ),
+    );
     this.timeline.first = this.timeline.position;
   }
 
@@ -61,7 +71,6 @@ export class Backend {
     const [verb, id, key] = withWholeVerb(words);
     if (verb === 'explain') return this.#explain(id, key);
     if (verb === 'get') return this.#get(words);
-    if (verb === 'resolve-all') return this.#resolveAll(id, key);
     if (this.timeline.isReadOnly) throw new Error('A recording takes no commands. Choose "New cluster" to experiment.');
     if (isWrite(verb) && !this.#node(id)?.status)
       throw new Error(`${id} is down. Click it in the picture to start it.`);
@@ -124,9 +133,10 @@ export class Backend {
     return this.timeline.state().nodes.find((node) => node.id === id);
   }
 
-  async #resolveAll(id, prefix) {
-    const open = this.#node(id).conflicts.filter(({ key, isOpen }) => isOpen && key.startsWith(prefix));
-    for (const key of new Set(open.map((conflict) => conflict.key))) await this.run(['resolve', id, key, 'winner']);
+  #replace(timeline) {
+    this.timeline = timeline;
+    this.traps.clear();
+    this.#endWait();
   }
 
   #get(words) {

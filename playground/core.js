@@ -1,4 +1,5 @@
 // Runs the WebAssembly core (core.cc), and moves it back and forth in time.
+import { linesOf } from '../clients/console/lesson_text.js';
 
 export const TICK_MS = 50;
 const TICK = `run ${TICK_MS}ms`;
@@ -7,6 +8,16 @@ const OPEN_MS_MAX = 60_000;
 const SNAPSHOTS_MAX = 64;
 const SNAPSHOT_COST_MS = 10; // Commands that took this long to run are worth a snapshot.
 const PAGE_BYTES = 65_536;
+const MISTAKES_MAX = 50;
+
+// Returns {line, text} for each command of a golden script, with or without its expected output.
+export function commandsOf(script) {
+  let isOutput = false;
+  return linesOf(script).filter(({ text }) => {
+    isOutput = text === '----' || (isOutput && text !== '');
+    return !isOutput && text !== '' && !text.startsWith('#');
+  });
+}
 
 // One instance of the core, optionally with the memory of an earlier one.
 export class Core {
@@ -69,31 +80,31 @@ export class Timeline {
   entries = []; // {line, output, events, visibleEvents, untilUs}
   position = 0;
   first = 0; // The earliest position: the commands before it set the cluster up.
+  mistakes = []; // {line, text} for each of the first commands that has failed.
   core;
   #module;
   #snapshots = []; // {position, bytes}, in ascending order.
   #costMs = 0;
 
-  // text: a golden script, with or without its expected output.
-  constructor(module, text) {
+  // commands: {line, text} for each of the first commands. Skips those that fail.
+  constructor(module, commands) {
     this.#module = module;
     this.core = new Core(module);
     const deadline = performance.now() + OPEN_MS_MAX;
-    for (const line of text
-      .replaceAll('\r', '')
-      .replace(/^----\n(?:.+\n?)*/gm, '')
-      .split('\n')
-      .map((each) => each.replace(/^[ \t]+|[ \t]+$/g, ''))) {
-      if (line === '' || line.startsWith('#')) continue;
+    for (const { line, text } of commands) {
       if (performance.now() > deadline) throw new Error('The script takes too long to play. Shorten it.');
-      const ticks = line.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
-      if (!Number.isInteger(ticks) || ticks === 0) this.push(line);
-      else for (let i = 0; i < ticks; ++i) this.push(TICK);
-      if (/^(cluster|node|tuning) /.test(line) || (/^(quietly|bug) /.test(line) && this.first === this.position - 1))
+      const ticks = text.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
+      try {
+        if (!Number.isInteger(ticks) || ticks === 0) this.push(text);
+        else for (let i = 0; i < ticks; ++i) this.push(TICK);
+      } catch (error) {
+        if (this.mistakes.push({ line, text: error.message }) === MISTAKES_MAX) return;
+      }
+      if (/^(cluster|node|tuning) /.test(text) || (/^(quietly|bug) /.test(text) && this.first === this.position - 1))
         this.first = this.position;
     }
     if (this.state().nodes.length === 0)
-      throw new Error('The script has no nodes. Begin it with a line such as "cluster A B C".');
+      this.mistakes.push({ line: 1, text: 'the script has no nodes. Begin it with a line such as "cluster A B C".' });
   }
 
   // Runs a command in place of all commands after the position. Returns its output. After an error, nothing has changed.

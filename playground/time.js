@@ -1,5 +1,5 @@
 // Time and messages in the reader's hands: the time bar, the list of messages, and their symbols in the picture.
-import { button, byId, create, hint, make, remembered, row, show } from '../clients/console/elements.js';
+import { button, byId, create, hint, make, remembered, show } from '../clients/console/elements.js';
 import { counterOf, shortened } from '../clients/console/state.js';
 import { TICK_MS } from './core.js';
 
@@ -122,7 +122,7 @@ export class TimeView {
   #move(action) {
     this.saved.isRunning = false;
     this.#owedMs = 0;
-    return this.#page.attempt(() => {
+    this.#page.attempt(() => {
       action();
       this.#page.diagram.unfreeze();
     });
@@ -146,7 +146,9 @@ export class TimeView {
       saved.speed = SPEEDS[target.selectedIndex];
     };
     const state = saved.isRunning ? (this.#isIdle() ? 'idle' : 'running') : 'stopped';
-    return row(
+    return make(
+      'div',
+      { class: 'row', 'data-repeats': true },
       button('back', '‹ Back', () => this.#seek(this.#previousEvent()), { title: 'Undo the latest event (B)' }),
       button('run', saved.isRunning ? 'Stop' : 'Run', () => this.setRunning(!saved.isRunning), {
         class: 'primary',

@@ -225,33 +225,33 @@ export class Lessons {
     return !view && prefix !== '' && 'Clear the search box above the table.';
   }
 
-  // Returns the change of the reader's place that the state calls for, if any.
-  #findChange() {
-    const { place } = this;
-    const task = this.#step && this.#task;
-    if (!task || place.detour || this.#blindnessOf(task) || !this.stage.isCurrent) return undefined;
-    const scene = this.#scene;
-    const broken = unmetOf(scene, task.while);
-    const isDone = task === this.#step && !broken && !unmetOf(scene, task.until);
-    if (place.outcome) {
-      // The outcome follows the cluster for as long as the conditions hold, so it never describes a passing moment.
-      place.outcome = isDone ? this.#outcome() : { ...place.outcome, isPast: true };
-      return undefined;
-    }
-    if (!broken) return isDone ? () => this.#end() : undefined;
-    const detour = `This step ${broken.isWanted ? 'works only while' : 'does not work if'} ${describe(scene, broken)}.`;
-    return () => Object.assign(place, { detour });
+  // Returns {isDone, broken}, where `broken` is a failed condition of "while". Undefined if the state cannot tell.
+  #judge() {
+    const task = this.#activities.length === 0 && this.#step && this.#task;
+    if (!task || this.place.detour || this.#blindnessOf(task) || !this.stage.isCurrent) return undefined;
+    const broken = unmetOf(this.#scene, task.while);
+    return { broken, isDone: task === this.#step && !broken && !unmetOf(this.#scene, task.until) };
   }
 
-  // The state may have been read for another view or prefix. So a change needs the confirmation of a new state.
-  async #observe() {
-    if (!this.#findChange() || this.#isConfirming) return;
+  #observe() {
+    const { place } = this;
+    const judgement = this.#judge();
+    if (!judgement) return;
+    // The outcome follows the cluster for as long as the conditions hold, so it never describes a passing moment.
+    if (place.outcome) place.outcome = judgement.isDone ? this.#outcome() : { ...place.outcome, isPast: true };
+    else if ((judgement.isDone || judgement.broken) && !this.#isConfirming) this.#confirm();
+  }
+
+  // The state may have been read for another view or prefix. So only a new state ends a step, or finds a detour.
+  async #confirm() {
     this.#isConfirming = true;
     await this.#page.refresh();
     this.#isConfirming = false;
-    const change = this.#activities.length === 0 && this.#findChange();
-    if (!change) return;
-    change();
+    const { isDone, broken } = (!this.place.outcome && this.#judge()) || {};
+    if (isDone) this.#end();
+    else if (!broken) return;
+    else
+      this.place.detour = `This step ${broken.isWanted ? 'works only while' : 'does not work if'} ${describe(this.#scene, broken)}.`;
     this.render();
   }
 

@@ -18,10 +18,11 @@ import sys
 import tempfile
 import threading
 import unittest
+import urllib.parse
 
 sys.path.insert(0, os.getcwd())
 from tests.diagram.browser import Browser, FirefoxPage, Page, find_chromium  # noqa: E402
-from tests.diagram.reader import Reader, read_lessons  # noqa: E402
+from tests.diagram.lesson_reader import SOLVE, Student, read_lessons, solved  # noqa: E402
 
 FOLDER = pathlib.Path("dist/playground").resolve()
 LESSONS = read_lessons("playground/lessons/clocks.txt", "clients/console/lessons.txt", "playground/lessons/faults.txt")
@@ -29,8 +30,58 @@ SCRIPT = "document.getElementById('script').value"
 STATE = "['headline', 'picture', 'keys', 'messages', 'drawings'].map(id => document.getElementById(id)?.textContent)"
 SEVEN = "cluster A B C D E F G\nquietly start A B C D E F G\nquietly stabilize\n"
 
+LESSON = re.search(r"```\n(# lesson: .*?)```", pathlib.Path("docs/labs/teaching.md").read_text("utf-8"), re.S)[1]
 
-class Player(Reader):
+# For each lesson: a step, the wrong commands at that step, and what the card then says.
+WRONG_STEPS = {
+    "A clock that counts": (5, "drop A->B key=x", "works only while x is in flight from A to B"),
+    "A later write loses": (2, "resume B", "works only while B is paused"),
+    "The later write wins": (4, "put B light on", "does not work if B has light"),
+    "A stale read": (4, "mend", "works only while the messages of C are held"),
+    "Two writers": (3, "resume A", "works only while A is paused"),
+    "An outage": (2, "crash A", "After a wrong click, undo the step"),
+    "A deleted key": (3, "del C pet", "works only while C has pet = cat"),
+    "Read your own writes": (6, "session off", "works only while the session is on"),
+    "A lost reply": (4, "put A order 1", "does not work if you write order on A"),
+    "A shopping cart": (6, "put A map-cart 1", "After a wrong click, undo the step"),
+    "Equal counters": (3, "drop A->B key=x", 'does not work if you run "drop"'),
+    "A deletion without a tombstone": (1, "resume C", "works only while C is paused"),
+    "A restored backup": (1, "put A x new", "works only while A has x = old"),
+    "A forgotten clock": (1, "resume A", "works only while A is paused"),
+}
+
+# A part of LESSON, its mistyped form, the line of the mistake, and the beginning of its description.
+TYPOS = [
+    ("# lesson:", "# leson:", 1, '"leson" is not a field'),
+    ("put A x 1", "put A x", 2, "cannot run 'put A x': the form is"),
+    ("put A x 1", "put D x 1", 2, "cannot run 'put D x 1'"),
+    ("put A x 1", "put A x 1 tll=500", 2, '"tll=500" is not an option'),
+    ("# right:", "# rigth:", 6, '"rigth" is not a field'),
+    ("# right:", "# wrong:", 4, 'the question needs exactly one "right"'),
+    ("# wrong: no", "# wrong no", 5, '"wrong" needs a colon'),
+    ("# right: yes", "# right: yes\n# if: value B x 2", 4, "after the commands of the next task, the right answer"),
+    ("# right: yes", "# right: yes\nrun 50ms", 7, "a command belongs below a task"),
+    ("# time: stopped", "# time: stoped", 9, '"time" must be stopped'),
+    ("drop A->B", "dorp A->B", 10, "cannot run 'dorp A->B key=x': there is no such command"),
+    ("drop A->B", "drop B->A", 10, "cannot run 'drop B->A key=x': no such message"),
+    ("run 2000ms", "run 2s", 11, "cannot run 'run 2s'"),
+    ("run 2000ms", "get D x", 11, "cannot run 'get D x'"),
+    ("run 2000ms", "run 50ms", 12, "after the commands of the task it is not true that B has x"),
+    ("# until:", "# untill:", 12, '"untill" is not a field'),
+    ("did drop, has B x", "has A x", 12, "these conditions already hold"),
+    ("has B x\n", "hass B x\n", 12, '"hass" is not a condition'),
+    ("has B x\n", "has B\n", 12, 'the form of this condition is "has NODE KEY"'),
+    ("has B x\n", "has D x\n", 12, "there is no node D"),
+    ("{value B x}", "{valeu B x}", 13, '"valeu" is not a placeholder'),
+    ("{value B x}", "{value B y}", 13, "no command of this lesson writes the key y"),
+    ("{value B x}", "{value B x", 13, '"{value" has no closing brace'),
+    ("{value B x}", "{D}", 13, "there is no node D"),
+    ("# why:", "# result:", 14, 'this step already has "result"'),
+    ("#   and", "# and", 15, "to continue the previous line"),
+]
+
+
+class Player(Student):
     def perform(self, verb, *words):
         if verb in ("deliver", "drop", "double", "hold", "last"):
             self.click(f"[data-link='{words[0]}'][data-detail^='{words[1][4:]} '] .{verb}")
@@ -57,6 +108,20 @@ class Player(Reader):
         self.click("#tab-Script")
         self.enter("#script", text)
         self.click(button)
+
+    def open_file(self, path):
+        field = self.page.call("Runtime.evaluate", expression="document.getElementById('file')")["result"]["objectId"]
+        self.page.call("DOM.setFileInputFiles", files=[str(path)], objectId=field)
+
+    def mistakes_of(self, text):
+        self.submit(text)
+        self.sees("#message", "was not played")
+        return self.page.value("[...document.querySelectorAll('#mistakes li')].map(li => li.textContent)")
+
+    def lets_time_pass(self, seconds):
+        now = "parseFloat(document.getElementById('now').textContent)"
+        end = self.page.value(now) + seconds
+        self.until(now, lambda value: value >= end)
 
 
 @contextlib.contextmanager
@@ -89,7 +154,10 @@ class InEveryBrowser:
         self.assertEqual(self.player.until("document.getElementById('lesson-choice')?.length"), len(LESSONS) + 1)
         self.player.enter("#speed", "4×")
         for title, steps in LESSONS.items():
-            self.player.play(title, steps)
+            with self.subTest(title):
+                self.player.go_to(title, steps, 3)
+                self.player.page.reload()
+                self.player.play(steps, first=3)
 
     def test_golden_scripts(self):
         """golden_test holds the native build to the same files."""
@@ -216,11 +284,88 @@ class Chromium(InEveryBrowser, InChromium):
         player.click("#step")
         player.click("#lesson-solve")
         player.sees("#lesson-result", "version 1@A")
+
+    def test_each_lesson_twice_and_after_a_wrong_step(self):
+        player = self.player
         player.enter("#speed", "4×")
         for title, steps in LESSONS.items():
-            player.play(
-                title, [step if isinstance(step, int) else lambda: player.click("#lesson-solve") for step in steps]
-            )
+            with self.subTest(title):
+                number, commands, advice = WRONG_STEPS[title]
+                player.start(title)
+                player.play(solved(steps))
+                player.go_to(title, solved(steps), number)
+                player.run(commands)
+                player.sees("#lesson", re.escape(advice))
+                player.play(solved(steps), first=number)
+
+    def test_undo_lets_the_student_try_again(self):
+        steps = LESSONS["A restored backup"]
+        self.player.enter("#speed", "4×")
+        self.player.go_to("A restored backup", steps, 3)
+        self.player.run("save A; crash A; restore A")
+        self.player.sees("#lesson-detour", 'does not work if you run "save A"')
+        self.player.undo(3)
+        self.player.play(steps, first=3)
+
+    def test_do_it_for_me_replaces_a_past_in_which_the_solution_fails(self):
+        player, steps = self.player, LESSONS["A lost reply"]
+        player.enter("#speed", "4×")
+        player.start("A lost reply")
+        player.run("dying A before commit: put A other 1; start A")  # Uses the request id of the solution.
+        player.sees("#chosen-part", "incarnation")
+        player.play(steps, last=3)
+        self.assertIn("You were right", player.take(4, SOLVE))
+
+    def test_results_stay_true(self):
+        player = self.player
+        player.enter("#speed", "4×")
+        for title, number, result in [
+            ("An outage", 2, "The nodes differ: C is missing writes from A and B."),
+            ("A stale read", 3, "The nodes differ: C is missing writes from A and B."),
+        ]:
+            player.go_to(title, solved(LESSONS[title]), number)
+            self.assertIn(result, player.take(number, LESSONS[title][number - 1]))
+            player.lets_time_pass(3)
+            self.assertIn(result, player.sees("#lesson-result"))
+            self.assertEqual(player.sees("#headline"), result)
+        player.run("mend")
+        player.sees("#lesson", "The state has changed since")
+
+        player.start("A forgotten clock")
+        player.take(1, LESSONS["A forgotten clock"][0])
+        player.lets_time_pass(3)
+        player.click("#run")
+        player.sees("#now", "stopped")
+        clock = re.search(r"its clock shows (\d+)", player.sees("#lesson-result"))[1]
+        player.sees("#node-A", f"clock {clock}$")
+
+    def test_the_headline_agrees_with_equal_counters(self):
+        player, steps = self.player, LESSONS["Equal counters"]
+        player.go_to("Equal counters", steps, 3)
+        self.assertIn("Both nodes have received both writes. A has red, and B has blue", player.take(3, steps[2]))
+        self.assertNotRegex(player.sees("#headline", "The nodes differ"), r"\b[AB] (is|are|and \w are) missing")
+
+    def test_the_verdict_follows_the_cluster(self):
+        player, steps = self.player, LESSONS["A later write loses"]
+        player.enter("#speed", "4×")
+        player.go_to("A later write loses", steps, 2)
+        player.run("put B trip 1; put B trip 2; put B trip 3; put B trip 4")
+        player.play(steps, first=2, last=3)
+        self.assertRegex(player.take(4, steps[3]), "hills .* won over beach.*You said .* the answer is \"B's write")
+
+        player.start("Equal counters")
+        player.run("bug none")
+        player.play(LESSONS["Equal counters"], last=2)
+        self.assertIn('the answer is "both end up with blue"', player.take(3, LESSONS["Equal counters"][2]))
+
+    def test_leaving_removes_the_faults(self):
+        player = self.player
+        player.enter("#speed", "4×")
+        player.start("A forgotten clock")
+        player.run("crash B")
+        player.click("#lesson-leave")
+        player.sees("#headline", "All nodes have converged")
+        self.assertFalse(player.has("#bug-off, #heal-all"))
 
     def test_a_recording_cannot_add_elements(self):
         self.player.submit(
@@ -237,17 +382,69 @@ class Chromium(InEveryBrowser, InChromium):
             ("", "has no nodes"),
             ("# lesson: x\n# task: y\n# until: soon", "not a condition"),
         ]:
-            self.player.submit(text)
-            self.player.sees("#message", error)
+            self.assertIn(error, "".join(self.player.mistakes_of(text)))
             self.player.sees("#node-A", "clock 3")
 
+    def test_each_mistake_is_named_with_its_line(self):
+        for right, wrong, line, description in TYPOS:
+            with self.subTest(wrong):
+                self.assertEqual(LESSON.count(right), 1)
+                self.assertIn(f"Line {line}: {description}", "\n".join(self.player.mistakes_of(LESSON.replace(right, wrong))))
+        several = LESSON.replace("put A", "putt A").replace("drop A", "dorp A").replace("{value", "{valeu")
+        lines = [mistake.split(":")[0] for mistake in self.player.mistakes_of(several)]
+        self.assertEqual(lines, ["Line 2", "Line 10", "Line 12", "Line 13"])
+        script = "cluster A\n\n# A comment.\nstart B\n----\nsome output\n\nstart A\nfly\n"
+        self.assertEqual([mistake.split(":")[0] for mistake in self.player.mistakes_of(script)], ["Line 4", "Line 9"])
+
+    def test_the_lessons_of_the_playground_pass_the_check(self):
+        for path in pathlib.Path("playground/lessons").glob("*.txt"):
+            text = path.read_text("utf-8")
+            self.player.submit(text)
+            self.assertEqual(self.player.sees("#message"), "")
+            self.player.at_step(1, re.search("^# lesson: (.*)", text, re.M)[1])
+
+    def test_the_script_tab_keeps_its_text(self):
+        player = self.player
+        for text in ("cluster A B\nfly", "# Two nodes.\ncluster A B\nstart A B", LESSON):
+            player.submit(text)
+            player.click("#tab-Data")
+            player.sees("#keys")
+            player.click("#tab-Script")
+            self.assertEqual(player.until(SCRIPT), text)
+        player.enter("#new-cluster", "2")
+        player.page.reload()
+        self.assertEqual(player.until("document.getElementById('script')?.value"), LESSON)
+        path = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "other.txt"
+        path.write_text("cluster X\nfly\n")
+        player.open_file(path)
+        player.sees("#message", "The file other.txt was not played, because it has 1 mistake")
+        self.assertEqual(player.until(SCRIPT), LESSON)
+
+    def test_the_address_is_current_at_once(self):
+        player = self.player
+        player.click("#run")
+        for value in "123":
+            player.write("x", A=value)
+            seen = player.until(f"document.getElementById('cell-A-x')?.textContent.startsWith({value}) && location.hash")
+            self.assertIn(f"put+A+x+{value}", seen)
+
     def test_the_lesson_of_the_documentation(self):
-        text = re.search(r"```\n(# lesson: .*?)```", pathlib.Path("docs/labs/teaching.md").read_text("utf-8"), re.S)[1]
-        self.player.submit(text)
-        student = self.visit(self.player.until("location.href", lambda address: "lessons=" in address))
-        for part in ("lesson-start", "answer-1", "lesson-solve"):
-            student.click(f"#{part}")
-        student.sees("#lesson", "B has x = 1.*You were right")
+        self.player.submit(LESSON)
+        self.player.at_step(1, "A lost message")
+        student = self.visit(self.player.page.value("location.href"))
+        student.sees("#lesson-start", "A lost message")
+        student.page.reload()
+        student.sees("#lesson-start", "A lost message")
+        student.click("#lesson-start")
+        student.take(1, 1)
+        student.page.reload()
+        self.assertRegex(student.take(2, SOLVE), "B has x = 1.*You were right")
+
+    def test_an_address_with_a_wrong_lesson_can_be_corrected(self):
+        text = LESSON.replace("# right", "# rigth")
+        student = Player(Page(self.browser, f"{self.player.page.url}#{urllib.parse.urlencode({'lessons': text})}"))
+        student.sees("#mistakes", 'Line 6: "rigth"')
+        self.assertEqual(student.until(SCRIPT), text)
 
     def test_a_failed_seed(self):
         path = self.enterContext(tempfile.TemporaryDirectory()) + "/seed.playground"
@@ -259,8 +456,7 @@ class Chromium(InEveryBrowser, InChromium):
         self.assertEqual(run.returncode, 1, run.stderr)
         player = self.player
         player.click("#tab-Script")
-        field = player.page.call("Runtime.evaluate", expression="document.getElementById('file')")["result"]["objectId"]
-        player.page.call("DOM.setFileInputFiles", files=[path], objectId=field)
+        player.open_file(path)
         player.sees("#messages", re.escape(run.stdout.split("events\n")[-1].splitlines()[0]))
         player.click("#tab-Data")
         end = player.sees("#keys", r"k\d.*@"), player.sees("#drawings", "receives")

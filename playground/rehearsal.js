@@ -1,0 +1,109 @@
+// Finds the mistakes of a teacher's lessons. Plays their solutions on a cluster of its own, which the page does not show.
+import { isTask, parseLessons } from '../clients/console/lesson_text.js';
+import { describe, marksOf, trueAnswerOf, unmetOf } from '../clients/console/lesson_words.js';
+import { withWholeVerb } from '../clients/console/state.js';
+import { Backend } from './backend.js';
+import { SimulatedStage } from './stage.js';
+
+// The number of words between the whole verb of a write and its options.
+const ARGUMENTS = { put: 3, incr: 3, expire: 2, del: 2, 'map put': 4, 'map incr': 4, 'map del': 3, 'set add': 3, 'set del': 3 };
+const OPTION = /^(ttl=\d+|persist|id=.+|if=(absent|present|no-expiry))$/;
+
+// The core ignores an option that it does not know.
+function checkOptions({ line, words }, report) {
+  const [verb, ...rest] = withWholeVerb(words.slice({ quietly: 1, dying: 4 }[words[0]] ?? 0));
+  const option = Object.hasOwn(ARGUMENTS, verb) && rest.slice(ARGUMENTS[verb]).find((word) => !OPTION.test(word));
+  if (option && option.includes('='))
+    report(line, `"${option}" is not an option; use ttl=MS, id=NAME, if=absent, if=present or if=no-expiry.`);
+}
+
+// Takes the place of the page, and is also the scene that conditions look at.
+class Rehearsal {
+  state;
+  read;
+  begun;
+  #stage = new SimulatedStage(this);
+  #lesson;
+  #report;
+
+  constructor(module, lesson, report) {
+    this.backend = new Backend(module);
+    this.#lesson = lesson;
+    this.#report = report;
+  }
+
+  idOf(name) {
+    return name;
+  }
+
+  async refresh() {
+    this.state = await this.backend.read({ prefix: '', pinned: this.#lesson.keys });
+  }
+
+  // Runs a read. A rejected read leaves its condition unmet.
+  async run(words) {
+    const read = { node: words[1], key: words[2] };
+    this.read = read;
+    read.entry = await this.backend.run(words).catch(() => {});
+  }
+
+  // Tries all commands. Tests the conditions only while isSound(), because a mistake also spoils the later steps.
+  async play(isSound) {
+    const { commands, steps } = this.#lesson;
+    this.#stage.prepare(this.#lesson);
+    for (const { line, text } of this.backend.timeline.mistakes) this.#report(line, text);
+    for (const command of commands) checkOptions(command, this.#report);
+    for (const [i, step] of steps.entries()) {
+      if (!isTask(step)) continue;
+      await this.refresh();
+      this.begun = marksOf(this);
+      if (step.tab === 'Functions') this.#report(step.line, 'the playground has no functions.');
+      if (isSound()) this.#checkStart(step);
+      for (const command of step.commands) this.#perform(command, isSound);
+      if (isSound()) await this.#checkEnd(step, steps[i - 1]);
+    }
+  }
+
+  #perform(command, isSound) {
+    checkOptions(command, this.#report);
+    try {
+      if (this.#stage.perform(command).includes('nothing is on the wire') && isSound())
+        this.#report(command.line, `cannot run '${command.text}': no such message is in flight.`);
+    } catch (error) {
+      this.#report(command.line, error.message);
+    }
+  }
+
+  #checkStart(task) {
+    const broken = unmetOf(this, task.while);
+    if (broken) this.#report(broken.line, `when the task begins, ${this.#describeFailure(broken)}.`);
+    else if (task.commands.length > 0 && !unmetOf(this, task.until))
+      this.#report(task.until[0].line, 'these conditions already hold when the task begins.');
+  }
+
+  async #checkEnd(task, before) {
+    const unmet = () => unmetOf(this, [...task.while, ...task.until]);
+    if (!(await this.#stage.reaches(() => !unmet(), task))) {
+      const subject = task.commands.length > 0 ? 'after the commands of the task' : 'the task has no commands, and';
+      this.#report(unmet().line, `${subject} ${this.#describeFailure(unmet())}.`);
+    } else if (before && !isTask(before) && !before.why && !trueAnswerOf(this, before)?.isRight) {
+      this.#report(before.line, 'after the commands of the next task, the right answer has not come true.');
+    }
+  }
+
+  #describeFailure(condition) {
+    return `it is ${condition.isWanted ? 'not true' : 'true'} that ${describe(this, condition)}`;
+  }
+}
+
+// Returns all mistakes as {line, text}.
+export async function mistakesOf(module, text) {
+  const { lessons, mistakes } = parseLessons(text);
+  const isWellFormed = mistakes.length === 0;
+  for (const lesson of lessons) {
+    const count = mistakes.length;
+    const report = (line, flaw) => mistakes.push({ line, text: flaw });
+    await new Rehearsal(module, lesson, report).play(() => isWellFormed && mistakes.length === count);
+  }
+  return mistakes;
+}
