@@ -101,6 +101,7 @@
   }
 
   function showEventCount() {
+    if (!active()) return;  // The first drawing has not arrived yet.
     const all = elementsIn(active(), 'event').length;
     const visible = visibleEvents().length;
     byId('shown').textContent = visible === all ? `${all} ${all === 1 ? 'event' : 'events'}` : `${visible} of ${all} events`;

@@ -22,9 +22,8 @@ FUNCTIONS = "lamppost.rpc.v1.FunctionService/"
 CHANGES = ["Put", "Delete", "Increment", "Expire", "UpdateMap", "UpdateSet", "ResolveConflict", "SetLinkFault",
            "ClearLinkFaults", "Call", "CancelCall", "AddFault"]
 IS_IDLE = "!document.querySelector('[aria-busy]')"
-# Prints a line, and a second one once the file `go` exists.
-TALKER = {"command": ["sh", "-c", "echo first; until [ -e go ]; do sleep 0.1; done; echo second; sleep 600"],
-          "result": "none", "concurrency_max": 4}
+# Prints a line, and a second one once the file $0 exists.
+TALK = 'echo first; until [ -e "$0" ]; do sleep 0.1; done; echo second; sleep 600'
 
 shared = {}
 
@@ -36,7 +35,7 @@ def setUpModule():
 
 
 def with_id(element_id):
-    return f"[id={json.dumps(element_id)}]"
+    return f"[id={json.dumps(element_id, ensure_ascii=False)}]"
 
 
 @contextlib.contextmanager
@@ -77,7 +76,8 @@ class ClusterTest(PageTest):
     @classmethod
     def setUpClass(cls):
         cls.functions = cls.enterClassContext(temporary_folder())
-        (cls.functions / "talk.json").write_text(json.dumps(TALKER))
+        talk = {"command": ["sh", "-c", TALK, str(cls.functions / "go")], "result": "none", "concurrency_max": 4}
+        (cls.functions / "talk.json").write_text(json.dumps(talk))
         (cls.functions / "broken.json").write_text('{"comand": ["true"]}')
         cls.cluster = cls.enterClassContext(Cluster("ABC", server_flags=("--functions-dir", cls.functions)))
         cls.a, cls.b, cls.c = cls.cluster.nodes.values()
@@ -177,7 +177,7 @@ class ClusterTest(PageTest):
             reader.enter("#value-A", "1")
             self.assert_acts_once(reader, selector, **{method: 1})
         reader.sees("#cell-A-once", "^2 ")
-        reader.sees("#cell-A-once-set", "{1}")
+        reader.sees("#cell-A-once-set", r"\{1\}")
         reader.click("#key-once-set")
         reader.enter("#new-ttl", "1h")
         self.assert_acts_once(reader, "#expire", Expire=1)
@@ -514,11 +514,13 @@ class TlsTest(PageTest):
 
     @classmethod
     def options_of(cls, user):
-        return ("--node", f"https://{cls.node.address}", "--server", f"https://{cls.server.address}",
-                *cls.files_of(f"user-{user}"))
+        return "--node", f"https://{cls.node.address}", *cls.files_of(f"user-{user}")
+
+    def start_console(self, user):
+        return self.enterContext(console(*self.options_of(user), "--server", f"https://{self.server.address}"))
 
     def test_an_admin_uses_every_view(self):
-        reader = self.open("Timeline", self.enterContext(console(*self.options_of("ops"))))
+        reader = self.open("Timeline", self.start_console("ops"))
         reader.sees("#drawings svg")
         reader.write("by-admin", A="1")
         reader.sees("#drawings", "writes by-admin = 1")
@@ -534,7 +536,7 @@ class TlsTest(PageTest):
 
     def test_a_reader_learns_which_role_is_missing(self):
         PROGRAMS.run(*self.options_of("ops"), "put", "for-viewer", "1")
-        reader = self.open_key("for-viewer", self.enterContext(console(*self.options_of("viewer"))))
+        reader = self.open_key("for-viewer", self.start_console("viewer"))
         reader.click("#key-delete")
         reader.click("#key-confirm")
         reader.sees("#message", "^A rejected the request: .*write.* Start the console with credentials")
