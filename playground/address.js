@@ -8,7 +8,7 @@ export class Address {
   #read;
   #credit = BURST_MAX; // The number of changes that may follow at once.
   #creditAt = 0;
-  #timer;
+  #isDue = false;
 
   // read() returns the wanted text after "#", or undefined to leave the address as it is.
   constructor(read) {
@@ -28,8 +28,10 @@ export class Address {
 
   // Follows a change that will be followed by many others. Leaves credit for `update`.
   updateSoon() {
-    this.#timer ??= setTimeout(() => {
-      this.#timer = undefined;
+    if (this.#isDue) return;
+    this.#isDue = true;
+    setTimeout(() => {
+      this.#isDue = false;
       this.update();
     }, 2 * INTERVAL_MS);
   }

@@ -114,7 +114,8 @@ class LessonsTest(unittest.TestCase):
         student = self.student
         student.run("pause A; put A color 1; put B color 2; put A mine 1; put B mine 2; session on")
         student.sees("#row-mine", "1 .*2 ")
-        student.click("#drawings [data-event] .hit")
+        student.sees("#drawings", "mine")
+        student.click(".event .solid")
         student.sees("#freeze", "Go live")
         fields = {"prefix": "user/", "key": "y", "new-key": "k", "new-field": "f", "ttl": "5s", "value-C": "v"}
         for name, text in fields.items():
