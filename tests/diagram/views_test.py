@@ -516,11 +516,11 @@ class TlsTest(PageTest):
     def options_of(cls, user):
         return "--node", f"https://{cls.node.address}", *cls.files_of(f"user-{user}")
 
-    def start_console(self, user):
-        return self.enterContext(console(*self.options_of(user), "--server", f"https://{self.server.address}"))
+    def start_console(self, server):
+        return self.enterContext(console(*self.options_of("ops"), "--server", f"https://{server.address}"))
 
     def test_an_admin_uses_every_view(self):
-        reader = self.open("Timeline", self.start_console("ops"))
+        reader = self.open("Timeline", self.start_console(self.server))
         reader.sees("#drawings svg")
         reader.write("by-admin", A="1")
         reader.sees("#drawings", "writes by-admin = 1")
@@ -534,16 +534,16 @@ class TlsTest(PageTest):
         reader.click("#call")
         reader.sees("#own-call", '"cba"')
 
-    def test_a_reader_learns_which_role_is_missing(self):
-        PROGRAMS.run(*self.options_of("ops"), "put", "for-viewer", "1")
-        reader = self.open_key("for-viewer", self.start_console("viewer"))
-        reader.click("#key-delete")
-        reader.click("#key-confirm")
-        reader.sees("#message", "^A rejected the request: .*write.* Start the console with credentials")
-        reader.click("#view-Conflicts")
-        self.assertNotIn("There are no conflicts", reader.sees("#view", "A rejected the request: .*admin"))
-        reader.click("#view-Functions")
+    def test_says_which_role_is_missing(self):
+        command = [PROGRAMS.cli, *self.options_of("viewer"), "console", "--listen", f"127.0.0.1:{reserve_port()}"]
+        self.assertIn("lacks the role admin", subprocess.run(command, capture_output=True, text=True, check=False).stderr)
+
+        access = self.tls / "readers"
+        access.write_text((self.tls / "access").read_text().replace("admin", "read"))
+        access.chmod(0o600)
+        server = FunctionServer("--listen", "127.0.0.1", "--access-file", access, *self.files_of("server-rpc"))
+        reader = self.open("Functions", self.start_console(self.enterContext(server).start()))
         reader.enter("#function", "reverse")
         reader.enter("#param-text", "abc")
         reader.click("#call")
-        reader.sees("#own-call", "rejected the request: .*call")
+        reader.sees("#own-call", "rejected the request: user ops lacks the role call.* Start the console with credentials")
