@@ -36,7 +36,7 @@ export function failureOf(target, path, { code, message = code, details }) {
   const facts = { reason, detail: message };
   if (!cause) {
     const isUncertain = !isRead && (code === 'unknown' || code === 'deadline_exceeded' || reason === 'STORAGE_FAILED');
-    const advice = code === 'permission_denied' ? ' Start the console with credentials that have this role.' : '';
+    const advice = code === 'permission_denied' ? ' Start the console with credentials that allow it.' : '';
     const verb = isUncertain ? 'could not confirm' : 'rejected';
     return failure(`${target} ${verb} the request: ${sentence(message)}${advice}`, { ...facts, isUncertain });
   }

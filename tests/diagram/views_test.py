@@ -546,4 +546,4 @@ class TlsTest(PageTest):
         reader.enter("#function", "reverse")
         reader.enter("#param-text", "abc")
         reader.click("#call")
-        reader.sees("#own-call", "rejected the request: user ops lacks the role call.* Start the console with credentials")
+        reader.sees("#own-call", "rejected the request: user ops may not call .* Start the console with credentials")
