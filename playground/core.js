@@ -93,10 +93,8 @@ export class Timeline {
     const deadline = performance.now() + OPEN_MS_MAX;
     for (const { line, text } of commands) {
       if (performance.now() > deadline) throw new Error('The script takes too long to play. Shorten it.');
-      const ticks = text.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
       try {
-        if (!Number.isInteger(ticks) || ticks === 0) this.push(text);
-        else for (let i = 0; i < ticks; ++i) this.push(TICK);
+        this.play(text);
       } catch (error) {
         if (this.mistakes.push({ line, text: error.message }) === MISTAKES_MAX) return;
       }
@@ -105,6 +103,15 @@ export class Timeline {
     }
     if (this.state().nodes.length === 0)
       this.mistakes.push({ line: 1, text: 'the script has no nodes. Begin it with a line such as "cluster A B C".' });
+  }
+
+  // As `push`, but splits a long `run` into ticks. So the positions stay the same when `text()` is played again.
+  play(line) {
+    const ticks = line.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
+    if (!Number.isInteger(ticks) || ticks === 0) return this.push(line);
+    let output = '';
+    for (let i = 0; i < ticks; ++i) output += this.push(TICK);
+    return output;
   }
 
   // Runs a command in place of all commands after the position. Returns its output. After an error, nothing has changed.

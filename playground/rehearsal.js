@@ -67,7 +67,7 @@ class Rehearsal {
   #perform(command, isSound) {
     checkOptions(command, this.#report);
     try {
-      if (this.#stage.perform(command).includes('nothing is on the wire') && isSound())
+      if (this.#stage.perform(command).includes('nothing is on the wire') && command.words[0] !== 'wire' && isSound())
         this.#report(command.line, `cannot run '${command.text}': no such message is in flight.`);
     } catch (error) {
       this.#report(command.line, error.message);

@@ -87,7 +87,7 @@ export class SimulatedStage {
     const { nodes } = page.backend.timeline.state();
     // The core rejects a malformed read.
     if (words[0] !== 'get' || words.length !== 3 || !nodes.some(({ id }) => id === words[1]))
-      return page.backend.timeline.push(text);
+      return page.backend.timeline.play(text);
     page.run(words);
     return '';
   }
