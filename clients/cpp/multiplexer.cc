@@ -2,11 +2,13 @@
 
 #include <grpcpp/client_context.h>
 #include <grpcpp/support/async_stream.h>
+#include <semaphore.h>
 
 #include <algorithm>
 #include <atomic>
-#include <condition_variable>
+#include <cerrno>
 #include <cstddef>
+#include <ctime>
 #include <deque>
 #include <limits>
 #include <string>
@@ -16,6 +18,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/time.h"
 #include "clients/cpp/outcome.h"
 #include "clients/cpp/primary_tracker.h"
 #include "services/common/multiplex.h"
@@ -66,18 +69,21 @@ AttemptEnd EndOfResult(const v1::MultiplexedResult& result, google::protobuf::Me
 struct Multiplexer::Call {
   enum class State { kWaiting, kAnswered, kLost, kNotRun };
 
+  Call() { sem_init(&ended, /*pshared=*/0, /*value=*/0); }
+  ~Call() { sem_destroy(&ended); }
+  Call(const Call&) = delete;
+  Call& operator=(const Call&) = delete;
+
   void End(State end) {
-    {
-      const std::scoped_lock lock(mutex);
-      state = end;
-    }
-    ended.notify_one();
+    state = end;
+    sem_post(&ended);
   }
 
   // Returns kWaiting if the call has not ended by that time.
   State Await(Time until) {
-    Lock lock(mutex);
-    ended.wait_until(lock, until, [this] { return state != State::kWaiting; });
+    const timespec monotonic = absl::ToTimespec(absl::FromChrono(until.time_since_epoch()));
+    while (sem_clockwait(&ended, CLOCK_MONOTONIC, &monotonic) != 0 && errno == EINTR) {
+    }
     return state;
   }
 
@@ -90,9 +96,9 @@ struct Multiplexer::Call {
   v1::MultiplexedResult result;  // Valid in the state kAnswered.
   absl::Status loss;             // Valid in the state kLost.
 
-  std::mutex mutex;
-  std::condition_variable ended;
-  State state = State::kWaiting;  // Guarded by mutex.
+  std::atomic<State> state = State::kWaiting;
+  // A condition variable costs a third system call, and std::binary_semaphore yields before it sleeps.
+  sem_t ended{};
 };
 
 struct Multiplexer::Stream {

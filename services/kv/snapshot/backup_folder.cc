@@ -132,6 +132,10 @@ std::vector<std::string> SurplusBackups(const std::string& folder, const std::st
     if (!is_kept) surplus.push_back(with_keys[i]);
   }
   std::erase(surplus, newest);
+  if (const std::optional<SnapshotHeader> header = ReadHeaderOfBackup(newest)) {
+    const StoreHistory store = {header->state.cluster_id.value, header->state.version_vector};
+    std::erase(surplus, UnrestoredBackup(ReadBackupHistories(folder, node_id), store));
+  }
   return surplus;
 }
 

@@ -45,7 +45,8 @@ std::vector<std::string> BackupsWithKeys(const std::string& folder, const std::s
 std::vector<std::string> UnfinishedBackups(const std::string& folder);
 // Returns the paths of the backups to delete. Keeps `newest`, the latest `keep` backups with keys, and the
 // last backup with keys of each of the latest `keep` days (UTC) that have one. So neither empty nor extra
-// backups displace the daily ones. Goes by the names, and ignores files with other names.
+// backups displace the daily ones. Also keeps the UnrestoredBackup of the store that `newest` is from, which
+// may be the only copy of its data. Ignores files with other names.
 std::vector<std::string> SurplusBackups(const std::string& folder, const std::string& node_id,
                                         const std::string& newest, size_t keep);
 
