@@ -9,7 +9,7 @@
 #   2. the checks of ./run lint
 #   3. the Bazel tests tagged extended, such as the simulators, crashes, TLS, and failovers of a pair, whose histories
 #      Porcupine checks
-#   4. the Python examples of docs/reference/clients.md and python.md; ./run demo; ./run playground --check
+#   4. the Python examples of docs/reference/python.md; ./run demo; ./run playground --check
 # --all also adds, for releases and large changes (about seven hours in all on 2 cores; needs Debian's libraries):
 #   5. the Bazel tests tagged slow; the request store's tests again, with the current etcd
 #   6. the C++ example of docs/reference/clients.md; the generated clients of examples/; ./run shop;

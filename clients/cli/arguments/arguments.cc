@@ -141,7 +141,8 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
       ->check(CLI::ExistingDirectory.description(""));
   rotate
       ->add_option("--keep", arguments->keep,
-                   "Keep the newest N backups that contain keys, and the last such backup of each of N days")
+                   "Keep the newest N backups that contain keys, the last such backup of each of N days, and "
+                   "an unrestored backup that health names")
       ->envname("LAMPPOST_BACKUP_KEEP")
       ->type_name("N")
       ->capture_default_str();

@@ -60,8 +60,8 @@ constexpr HelpExamples kHelpExamples[] = {
     {"health", "health\nhealth --wait 2m"},
     {"status", "--node 127.0.0.1:8000,127.0.0.1:8001 status"},
     {"setup",
-     "setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379\nsetup 10.0.0.1 10.0.0.2 10.0.0.3\nsetup "
-     "--replace A=10.0.0.4"},
+     "setup 10.0.0.1 10.0.0.2 --witness 10.0.0.3 --redis-port 6379\n"
+     "setup 10.0.0.1 10.0.0.2 10.0.0.3 --cluster\nsetup --replace A=10.0.0.4"},
     {"restore", "restore\nrestore 2027-01-31T000000Z-A.snapshot\nrestore --join"},
     {"member", "member list\nmember add http://10.0.0.4:8003"},
     {"hand-over", "hand-over B"},
