@@ -9,6 +9,7 @@ import json
 import socket
 import struct
 import threading
+import uuid
 
 from tests.support import http2
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, cluster, start, wait_for
@@ -143,6 +144,25 @@ class PairWithoutRedisTest(ServerTest):
             wait_for(f"{node.id} to serve", lambda node=node: get(node, "lock") is None)
             self.assertEqual(reason_of(node.post(KV + "Put", **take)), "CONDITION_FAILED")
         self.assertIsNone(get(self.a, "lock"))
+
+    def test_request_ids_are_case_sensitive(self):
+        timed = str(uuid.uuid7())[:-1] + "a"
+        for request_id in "order-1", timed:
+            answers = [self.b.post(KV + "Increment", key=request_id, requestId=each)
+                       for each in (request_id, request_id.upper()) * 2]
+            self.assertEqual([answer["value"] for answer in answers], ["1", "2", "1", "2"], request_id)
+
+    def test_a_retry_reports_the_current_expiry(self):
+        first, later = "2100-01-01T00:00:00Z", "2101-01-01T00:00:00Z"
+        expire = {"key": "key", "expiresAt": first, "requestId": "expire"}
+        put(self.a, "key", "1")
+        self.assertEqual(self.b.post(KV + "Expire", **expire)["expiresAt"], first)
+        self.a.post(KV + "Expire", key="key", expiresAt=later)
+        retry = self.b.post(KV + "Expire", retry=True, **expire)
+        self.assertEqual((retry["replayed"], retry["expiresAt"]), (True, later))
+        put(self.a, "key", "never expires")
+        retry = self.b.post(KV + "Expire", retry=True, **expire)
+        self.assertEqual((retry["replayed"], retry.get("expiresAt")), (True, None))
 
     def test_a_check_guards_a_write_through_renewals_and_leaves_its_key_alone(self):
         def guarded(value, **fields):

@@ -9,6 +9,7 @@ import os
 import random
 import re
 import shutil
+import uuid
 
 from tests.operations.health_test import LIBC, enter_mount_namespace
 from tests.support.nodes import cluster, start, wait_for, wait_until_converged
@@ -18,6 +19,7 @@ from tests.support.servers import SPLIT_BRAIN, Redis, RedisNode, ServerTest, sam
 MIB = 1 << 20
 DISK_BYTES = int(os.environ.get("CACHE_DISK_MB", 100)) * 10**6
 VALUE_BYTES = 10_000
+KV = "lamppost.kv.v1.KvService/"
 LIMIT, POLICY = "--redis-maxmemory", "--redis-maxmemory-policy"
 
 
@@ -63,8 +65,7 @@ class LimitTest(ServerTest):
                 self.fill(client, "kept:", 10)
                 for command in "SET a 1", "INCR b", "RPUSH c 1":
                     self.assert_error(client.call(*command.split()), "OOM command not allowed when used memory > ")
-                self.assertEqual(node.post("lamppost.kv.v1.KvService/Put", key="d", value={"text": "1"})["code"],
-                                 "resource_exhausted")
+                self.assertEqual(node.post(KV + "Put", key="d", value={"text": "1"})["code"], "resource_exhausted")
                 self.assertEqual(node.metric(f'lamppost_kv_redis_limit_failures_total{{option="{LIMIT}"}}'), 3)
                 self.assertEqual(client.pipeline("STRLEN kept:0", "DBSIZE", "PING"), [10_000, 11, "PONG"])
                 self.assertTrue(node.json("status")["redis"]["maxmemory_reached"])
@@ -72,6 +73,42 @@ class LimitTest(ServerTest):
                 self.assert_error(client.pipeline("MULTI", "DEL missing", "SET a 1", "EXEC")[-1], "OOM ")
                 self.assertEqual(client.call("EVAL", "return redis.call('DEL', 'kept:0')", 0), 1)
                 self.assertEqual(client.call("SET", "a", 1), "OK")
+
+    def test_neither_eviction_nor_flushall_removes_request_ids(self):
+        node = self.start_node(LIMIT, "100kB", POLICY, "allkeys-lru")
+        client = self.connect(node)
+        request_ids = "order-1", str(uuid.uuid7())
+
+        def increment():
+            answers = [node.post(KV + "Increment", key="counter", requestId=each) for each in request_ids]
+            return [(answer["value"], answer.get("replayed", False)) for answer in answers]
+
+        def has_evicted_counter():
+            self.fill(client, f"cache:{next(rounds)}:", 20)
+            return not client.call("KEYS", "counter")  # EXISTS would use the key.
+
+        rounds = itertools.count()
+        self.assertEqual(increment(), [("1", False), ("2", False)])
+        wait_for("the eviction of the counter", has_evicted_counter)
+        self.assertEqual(increment(), [("1", True), ("2", True)])
+        self.assertEqual(client.call("FLUSHALL"), "OK")
+        self.assertEqual(increment(), [("1", True), ("2", True)])
+        self.assertEqual(client.call("DBSIZE"), 0)
+
+    def test_a_holder_cannot_renew_at_the_limit_and_loses_its_lock(self):
+        node = self.start_node(LIMIT, "100kB")
+        client = self.connect(node)
+
+        def call(method, **fields):
+            return node.post(KV + method, name="job", **fields)
+
+        self.assertTrue(call("AcquireLock", id="first", ttl="1s")["acquired"])
+        self.fill(client, "kept:", 10)
+        self.assertEqual(call("RenewLock", id="first")["details"][0]["debug"]["reason"], "MAXMEMORY_REACHED")
+        wait_for("the TTL to pass", lambda: call("GetLock")["holder"]["expiresIn"] == "0s")
+        self.assertEqual(client.call("DEL", "kept:0"), 1)
+        self.assertTrue(call("AcquireLock", id="second")["acquired"])
+        self.assertFalse(call("RenewLock", id="first")["held"])
 
     def test_only_visible_keys_count_while_a_host_is_down(self):
         nodes = self.start_pair(SPLIT_BRAIN, LIMIT, "1MiB")

@@ -63,6 +63,21 @@ class LedgerTest(TwoPrimariesTest):
         self.restore("jobs")
         self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), [*JOBS, b"new"])
 
+    def test_a_repeated_resolution_reports_no_conflicts_and_writes_nothing(self):
+        def resolve():
+            answer = self.nodes[1].post("lamppost.kv.v1.AdminService/ResolveConflict", key="color", keepLoser=True,
+                                        requestId="resolve")
+            return answer["version"], answer.get("resolved", 0), answer.get("replayed", False)
+
+        with self.apart(conflicts=1):
+            self.b.call("SET", "color", "red")
+            self.later(self.a).call("SET", "color", "blue")
+        version, resolved, is_replayed = resolve()
+        self.assertEqual((resolved, is_replayed), (1, False))
+        self.assertEqual(self.a.call("GETSET", "color", "green"), b"red")
+        self.assertEqual(resolve(), (version, 0, True))
+        self.assertEqual(self.a.call("GET", "color"), b"green")
+
     def test_puts_back_elements_of_all_types_with_any_bytes(self):
         binary = b"\xff\x00"
         writes = [("HSET", "hash", binary, binary), ("SADD", "set", binary), ("ZADD", "zset", 1.5, binary),
