@@ -281,7 +281,7 @@ export class DataTab {
       this.#explained = isOpen ? undefined : { key, lines: [] };
       page.refresh();
     };
-    const name = button(`key-${key}`, shortened(key, KEY_LENGTH_MAX), toggle, {
+    const name = button(`name-${key}`, shortened(key, KEY_LENGTH_MAX), toggle, {
       class: 'plain',
       title: `Explain ${key}`,
       'aria-expanded': String(isOpen),
@@ -289,7 +289,7 @@ export class DataTab {
     const deletions = () =>
       answering(page.state).map(({ id, entries }) => {
         const seen = isPair(page.state) ? newestOf(page.state, key) : entries.get(key);
-        return button(`delete-${id}`, `Delete on ${id}`, () => page.run(['del', id, key], seen));
+        return button(`delete-on-${id}`, `Delete on ${id}`, () => page.run(['del', id, key], seen));
       });
     return [
       make(

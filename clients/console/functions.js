@@ -305,7 +305,7 @@ export class FunctionsView {
       make(
         'select',
         {
-          id: `calls-${name}`,
+          id: `calls-of-${name}`,
           'aria-label': `Filter by ${name}`,
           onchange: ({ target }) => this.#setFilter({ [name]: target.value || undefined }),
         },

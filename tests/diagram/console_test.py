@@ -87,7 +87,7 @@ class OverviewTest(WithConsole):
         self.cluster.nodes["B"].stop()
         self.cluster.nodes["B"].options += ["--disk-reserve-bytes", shutil.disk_usage(self.cluster.work).free // 2]
         self.cluster.nodes["B"].start()
-        reader.sees("#headline", "^Healthy .*however, the disk of B is nearly full .* Enlarge")
+        reader.sees("#headline", "^Healthy .*warning: the disk of B is nearly full .* Enlarge")
         reader.sees("#member-B", "⚠")
         reader.look("disk")
 
@@ -453,11 +453,11 @@ class TimelineTest(WithConsole):
 
     def test_traces_only_while_it_is_open(self):
         reader = self.open(flags=())
-        self.cluster.run("put", "unseen", "1", "--replicas", 3)
+        self.cluster.run("put", "earlier", "1", "--replicas", 3)
         reader.click("#view-Timeline")
         reader.sees("#drawings svg")
         self.cluster.run("put", "seen", "1")
-        self.assertNotIn("unseen", reader.sees("#drawings", "writes seen"))
+        self.assertNotIn("earlier", reader.sees("#drawings", "writes seen"))
 
     def test_moves_no_clock(self):
         reader = self.open("A")
@@ -493,7 +493,7 @@ class TimelineTest(WithConsole):
             reader.sees(f"#cell-{node}-x", winner)
         for text in ("A: link to C: cut", "A: link to C: healed", "conflict on x: .* lost to"):
             reader.sees("#drawings", text)
-        reader.click("#key-x")
+        reader.click("#name-x")
         reader.sees("#explanation", f"has the value {winner}.*won over {loser}")
         reader.perform("resolve", "A", "x", "loser")
         reader.sees("#cell-B-x", loser)
@@ -508,7 +508,7 @@ class TimelineTest(WithConsole):
         reader.perform("mend")
         reader.sees("#headline", "^Healthy")
         reader.sees("#cell-A-n", "^-5 ")
-        reader.click("#key-n")
+        reader.click("#name-n")
         reader.sees("#explanation", r"0 initially, \+2 on A and -7 on B")
         reader.sees("#drawings", r"n = -5 \(merged\)")
 
@@ -526,7 +526,7 @@ class TimelineTest(WithConsole):
         reader.enter("#ttl", "40h")
         reader.write("x", "#add-now", A="1")
         reader.sees("#cell-B-x", "^2 .* 30 h left")
-        reader.click("#key-x")
+        reader.click("#name-x")
         reader.enter("#new-ttl", "20d")
         reader.click("#expire")
         reader.sees("#cell-B-x", "^2 .* 20 days left")

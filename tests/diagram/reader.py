@@ -118,7 +118,7 @@ class Reader:
             return self.write(key, **{node: text})
         for selector in {
             "get": [f"#cell-{node}-{key}"],
-            "del": [f"#key-{key}", f"#delete-{node}"],
+            "del": [f"#name-{key}", f"#delete-on-{node}"],
             "resolve": [f"[id^=keep-{text}-{key}-]"],
             "pause": [f"#node-{node}", "#pause"],
             "resume": [f"#node-{node}", "#pause"],
@@ -143,7 +143,7 @@ class Reader:
         winner, loser = re.search(r"cart, field my tea: (\w+) .* won over (\w+)", conflict).groups()
         self.sees("#row-cart", f"({{my tea={winner}, n=-5}}.*){{3}}")
         self.sees("#conflicts", f"Keep {winner} Restore {loser}")
-        self.click("#key-cart")
+        self.click("#name-cart")
         self.sees("#explanation", f"field my tea: {winner} .* won over {loser}")
         for line in (f"my tea: [AB] wrote {winner}", "n: A incremented it by 2 ", "n: B incremented it by -7 "):
             self.sees("#explanation", line)
@@ -156,7 +156,7 @@ class Reader:
         self.sees("#cell-C-cart", "{n=-5}")
 
         self.sees("#cell-A-tags", "{x, y}")
-        self.click("#key-tags")
+        self.click("#name-tags")
         self.sees("#explanation", "has the set .*x: A added it.*y: B added it")
         self.enter("#old-field", "y")
         self.click("#delete-field")

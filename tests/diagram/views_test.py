@@ -178,14 +178,14 @@ class ClusterTest(PageTest):
             self.assert_acts_once(reader, selector, **{method: 1})
         reader.sees("#cell-A-once", "^2 ")
         reader.sees("#cell-A-once-set", r"\{1\}")
-        reader.click("#key-once-set")
+        reader.click("#name-once-set")
         reader.enter("#new-ttl", "1h")
         self.assert_acts_once(reader, "#expire", Expire=1)
         self.assert_acts_once(reader, "#persist", Expire=1)
         reader.enter("#old-field", "1")
         self.assert_acts_once(reader, "#delete-field", UpdateSet=1)
-        reader.click("#key-once")
-        self.assert_acts_once(reader, "#delete-A", Delete=1)
+        reader.click("#name-once")
+        self.assert_acts_once(reader, "#delete-on-A", Delete=1)
 
     def test_each_control_of_the_other_views_acts_once(self):
         self.cause_conflicts("twice", "twice/later")
@@ -280,11 +280,11 @@ class ClusterTest(PageTest):
         self.cause_conflicts("unseen")
         reader = self.open("Timeline")
         reader.enter("#prefix", "unseen")
-        reader.click("#key-unseen")
+        reader.click("#name-unseen")
         reader.sees("#conflicts", "unseen")
         reader.hold_requests("*/nodes/A/*/Scan")
         self.put("unseen", "newer")
-        for selector in "[id^=keep-loser-unseen]", "#delete-A":
+        for selector in "[id^=keep-loser-unseen]", "#delete-on-A":
             reader.click(selector)
             reader.sees("#message", "^Nothing was changed, because . has a newer value of unseen")
             reader.click("#dismiss")
