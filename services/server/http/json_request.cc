@@ -132,6 +132,7 @@ absl::StatusOr<std::string> RequestFromJson(ParsedJson request, const google::pr
   if (absl::Status members = CheckMembers(request.value); !members.ok()) return members;
   std::optional<std::string> bytes = OrdinaryMessageBytes(request.value, type);
   if (!bytes) {
+    if (absl::Status forms = CheckRareForms(request.value, type); !forms.ok()) return forms;
     const auto status =
         google::protobuf::util::JsonToBinaryString(types, absl::StrCat(kTypeUrlPrefix, "/", type.full_name()),
                                                    request.value.dump(), &bytes.emplace(), options);

@@ -69,6 +69,19 @@ TEST_F(JsonRequestTest, RejectsIntegersThatTheLibraryWouldRound) {
   }
 }
 
+TEST_F(JsonRequestTest, RejectsRareFormsThatTheLibraryWouldChange) {
+  for (const auto& [members, mistake] : {
+           std::pair(R"("delta":9007199254740993.0)", "would be rounded"),
+           std::pair(R"("delta":"-9.007199254740993e15")", "would be rounded"),
+           std::pair(R"("expires_at":"2030-02-30T00:00:00Z")", "not a valid time"),
+           std::pair(R"("expires_at":"2030-01-01T00:00:00Z","expiresAt":"2031-01-01T00:00:00Z")",
+                     "same field"),
+       }) {
+    const std::string text = absl::StrCat(R"({"operations":[{"increment":{"key":"n",)", members, "}}]}");
+    EXPECT_THAT(std::string(Translate<kv::v1::WriteRequest>(text).status().message()), HasSubstr(mistake));
+  }
+}
+
 TEST_F(JsonRequestTest, LimitsTheDepthOutsideOfStrings) {
   const auto nested = [](size_t arrays) {
     return absl::StrCat(R"({"params":{"]\\":)", std::string(arrays, '['), std::string(arrays, ']'), "}}");

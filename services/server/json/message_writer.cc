@@ -253,12 +253,60 @@ class MessageWriter {
   WireWriter writer_;
 };
 
+// Whether the library would read this integer as a double that may have lost digits.
+bool IsRoundedInteger(const nlohmann::json& value) {
+  double number = value.is_number_float() ? value.get<double>() : 0;
+  const auto* const text = value.get_ptr<const std::string*>();
+  if (text != nullptr &&
+      (text->find_first_of(".eE") == std::string::npos || !absl::SimpleAtod(*text, &number)))
+    return false;
+  return std::abs(number) >= static_cast<double>(kExactIntegerMax);
+}
+
+// value: one value of the field, if that is repeated or a map.
+absl::Status CheckRareFormOfValue(const FieldDescriptor& field, const nlohmann::json& value) {
+  if (field.message_type() != nullptr) return CheckRareForms(value, *field.message_type());
+  const bool has_64_bits = field.cpp_type() == FieldDescriptor::CPPTYPE_INT64 ||
+                           field.cpp_type() == FieldDescriptor::CPPTYPE_UINT64;
+  if (!has_64_bits || !IsRoundedInteger(value)) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      absl::StrCat(field.name(), ": the number would be rounded; write it without a point or an exponent"));
+}
+
+absl::Status CheckRareFormsOfField(const FieldDescriptor& field, const nlohmann::json& value) {
+  if (!field.is_repeated() || !(field.is_map() ? value.is_object() : value.is_array()))
+    return CheckRareFormOfValue(field, value);
+  absl::Status status;
+  for (const nlohmann::json& each : value)
+    status.Update(CheckRareFormOfValue(field.is_map() ? *field.message_type()->map_value() : field, each));
+  return status;
+}
+
 }  // namespace
 
 std::optional<std::string> OrdinaryMessageBytes(const nlohmann::json& value, const Descriptor& type) {
   MessageWriter writer;
   if (!writer.WriteMessage(type, value)) return std::nullopt;
   return std::move(writer).Finish();
+}
+
+absl::Status CheckRareForms(const nlohmann::json& value, const Descriptor& type) {
+  const auto* const text = value.get_ptr<const std::string*>();
+  if (absl::Time time; type.well_known_type() == Descriptor::WELLKNOWNTYPE_TIMESTAMP && text != nullptr &&
+                       !absl::ParseTime(absl::RFC3339_full, *text, &time, nullptr)) {
+    return absl::InvalidArgumentError(
+        absl::StrCat(*text, " is not a valid time such as 2030-01-31T12:00:00Z"));
+  }
+  if (type.well_known_type() != Descriptor::WELLKNOWNTYPE_UNSPECIFIED || !value.is_object())
+    return absl::OkStatus();
+  for (const auto& [name, member] : value.get_ref<const nlohmann::json::object_t&>()) {
+    const FieldDescriptor* const field = FieldWithName(type, name);
+    if (field == nullptr) continue;
+    if (name != field->name() && value.contains(field->name()))
+      return absl::InvalidArgumentError(absl::StrCat(name, " and ", field->name(), " are the same field"));
+    if (absl::Status status = CheckRareFormsOfField(*field, member); !status.ok()) return status;
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace lamppost

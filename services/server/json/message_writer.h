@@ -13,12 +13,19 @@
 #include <optional>
 #include <string>
 
+#include "absl/status/status.h"
+
 namespace lamppost {
 
 // Returns the bytes of a message that equals the library's result, or nothing. Declines a Struct.
 // REQUIRES: a parser has limited the depth of the value.
 std::optional<std::string> OrdinaryMessageBytes(const nlohmann::json& value,
                                                 const google::protobuf::Descriptor& type);
+
+// Returns INVALID_ARGUMENT for the declined forms whose meaning the library would change: a field under both
+// of its names, a large integer with a fraction or an exponent, and a date that does not exist.
+// REQUIRES: as above.
+absl::Status CheckRareForms(const nlohmann::json& value, const google::protobuf::Descriptor& type);
 
 }  // namespace lamppost
 
