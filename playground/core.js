@@ -4,6 +4,7 @@ import { linesOf } from '../clients/console/lesson_text.js';
 export const TICK_MS = 50;
 const TICK = `run ${TICK_MS}ms`;
 const COMMANDS_MAX = 20_000;
+const RUN_TICKS_MAX = 12_000; // The core rejects a longer `run`.
 const OPEN_MS_MAX = 60_000;
 const SNAPSHOTS_MAX = 64;
 const SNAPSHOT_COST_MS = 10; // Commands that took this long to run are worth a snapshot.
@@ -108,7 +109,7 @@ export class Timeline {
   // As `push`, but splits a long `run` into ticks. So the positions stay the same when `text()` is played again.
   play(line) {
     const ticks = line.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
-    if (!Number.isInteger(ticks) || ticks === 0) return this.push(line);
+    if (!Number.isInteger(ticks) || ticks === 0 || ticks > RUN_TICKS_MAX) return this.push(line);
     let output = '';
     for (let i = 0; i < ticks; ++i) output += this.push(TICK);
     return output;

@@ -1,21 +1,8 @@
 // Finds the mistakes of a teacher's lessons. Plays their solutions on a cluster of its own, which the page does not show.
 import { isTask, parseLessons } from '../clients/console/lesson_text.js';
 import { describe, marksOf, trueAnswerOf, unmetOf } from '../clients/console/lesson_words.js';
-import { withWholeVerb } from '../clients/console/state.js';
 import { Backend } from './backend.js';
 import { SimulatedStage } from './stage.js';
-
-// The number of words between the whole verb of a write and its options.
-const ARGUMENTS = { put: 3, incr: 3, expire: 2, del: 2, 'map put': 4, 'map incr': 4, 'map del': 3, 'set add': 3, 'set del': 3 };
-const OPTION = /^(ttl=\d+|persist|id=.+|if=(absent|present|no-expiry))$/;
-
-// The core ignores an option that it does not know.
-function checkOptions({ line, words }, report) {
-  const [verb, ...rest] = withWholeVerb(words.slice({ quietly: 1, dying: 4 }[words[0]] ?? 0));
-  const option = Object.hasOwn(ARGUMENTS, verb) && rest.slice(ARGUMENTS[verb]).find((word) => !OPTION.test(word));
-  if (option && option.includes('='))
-    report(line, `"${option}" is not an option; use ttl=MS, id=NAME, if=absent, if=present or if=no-expiry.`);
-}
 
 // Takes the place of the page, and is also the scene that conditions look at.
 class Rehearsal {
@@ -49,10 +36,9 @@ class Rehearsal {
 
   // Tries all commands. Tests the conditions only while isSound(), because a mistake also spoils the later steps.
   async play(isSound) {
-    const { commands, steps } = this.#lesson;
+    const { steps } = this.#lesson;
     this.#stage.prepare(this.#lesson);
     for (const { line, text } of this.backend.timeline.mistakes) this.#report(line, text);
-    for (const command of commands) checkOptions(command, this.#report);
     for (const [i, step] of steps.entries()) {
       if (!isTask(step)) continue;
       await this.refresh();
@@ -65,7 +51,6 @@ class Rehearsal {
   }
 
   #perform(command, isSound) {
-    checkOptions(command, this.#report);
     try {
       if (this.#stage.perform(command).includes('nothing is on the wire') && command.words[0] !== 'wire' && isSound())
         this.#report(command.line, `cannot run '${command.text}': no such message is in flight.`);

@@ -55,7 +55,8 @@ TYPOS = [
     ("# lesson:", "# leson:", 1, '"leson" is not a field'),
     ("put A x 1", "put A x", 2, "cannot run 'put A x': the form is"),
     ("put A x 1", "put D x 1", 2, "cannot run 'put D x 1'"),
-    ("put A x 1", "put A x 1 tll=500", 2, '"tll=500" is not an option'),
+    ("put A x 1", "put A x 1 tll=500", 2, "cannot run 'put A x 1 tll=500': tll=500 is not an option"),
+    ("put A x 1", "tuning latncy_ms=5", 2, "cannot run 'tuning latncy_ms=5': latncy_ms=5 is not an option"),
     ("# right:", "# rigth:", 6, '"rigth" is not a field'),
     ("# right:", "# wrong:", 4, 'the question needs exactly one "right"'),
     ("# wrong: no", "# wrong no", 5, '"wrong" needs a colon'),
@@ -210,7 +211,7 @@ class Chromium(InEveryBrowser, InChromium):
         player.sees("#cell-A-x", "90 s left")
         player.write("x", A="2")
         player.sees("#message", "CONDITION_FAILED")
-        player.click("#key-x")
+        player.click("#name-x")
         player.click("#persist")
         player.sees("#cell-A-x", r"^1 \(\d+@A\)$")
 

@@ -61,6 +61,7 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "seen NODE KEY",
                                          "ledger NODE",
                                          "resolve RUNNING_NODE KEY VALUE [VERSION] [field=NAME]",
+                                         "resolve RUNNING_NODE KEY VALUE field=NAME",
                                          "session on|off",
                                          "member add|remove RUNNING_NODE NODE [force]",
                                          "status [NODE]",
@@ -86,6 +87,36 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "run NUMBERms",
                                          "step",
                                          "stabilize"};
+
+template <auto member, uint64_t min = 0, uint64_t max = UINT64_MAX>
+void SetParameter(uint64_t number, Tuning* tuning) {
+  tuning->*member = std::clamp(number, min, max);
+}
+
+// The parameters of the command `tuning`.
+constexpr std::pair<absl::string_view, void (*)(uint64_t, Tuning*)> kParameters[] = {
+    {"latency_ms", SetParameter<&Tuning::latency_ms, 1>},
+    {"seed", SetParameter<&Tuning::seed>},
+    {"wall_ms", SetParameter<&Tuning::wall_ms, 0, kUnixMsMax>},
+    {"tombstone_retention_ms", SetParameter<&Tuning::tombstone_retention_ms>},
+    {"chunk_bytes", SetParameter<&Tuning::chunk_bytes>},
+    {"window_bytes", SetParameter<&Tuning::window_bytes>},
+    {"full_sync_keys_min", SetParameter<&Tuning::full_sync_keys_min>},
+    {"relay_ms", SetParameter<&Tuning::relay_ms>},
+    {"live_gather_ms", SetParameter<&Tuning::live_gather_ms>},
+    {"live_gather_bytes", SetParameter<&Tuning::live_gather_bytes>},
+    {"repair_after_ms", SetParameter<&Tuning::repair_after_ms>},
+    {"requests_max", SetParameter<&Tuning::requests_max>},
+    {"ledger_entries_max", SetParameter<&Tuning::ledger_entries_max>}};
+
+// Returns the patterns of the words that a command accepts in the place of NAME=VALUE or NAME=NUMBER.
+std::vector<std::string> OptionsOf(absl::string_view verb) {
+  if (verb == "node") return {"id=NAME", "cluster=NAME", "peers=NODES"};
+  if (verb != "tuning") return {"ttl=NUMBER", "id=NAME", "if=absent", "if=present", "if=no-expiry"};
+  std::vector<std::string> options;
+  for (const auto& [name, set] : kParameters) options.push_back(absl::StrCat(name, "=NUMBER"));
+  return options;
+}
 
 // Returns the number at the beginning of a word such as "250ms".
 std::optional<uint64_t> NumberOf(absl::string_view word, absl::string_view unit = "") {
@@ -226,6 +257,11 @@ absl::Status Script::CheckUsage(const Words& words) const {
     return invalid("it belongs before the first start");
   if (verb == "run" && NumberOf(words.back(), "ms") > kRunMsMax)
     return invalid("use tick for more than ", kRunMsMax, "ms");
+  if (verb == "cluster") {
+    for (auto name = words.begin() + 1; name != words.end(); ++name) {
+      if (std::find(words.begin() + 1, name, *name) != name) return invalid("it names ", *name, " twice");
+    }
+  }
   std::vector<absl::string_view> forms;
   for (const absl::string_view usage : kUsages) {
     if (usage.substr(0, usage.find(' ')) != verb) continue;
@@ -241,7 +277,16 @@ absl::Status Script::CheckUsage(const Words& words) const {
           absl::ConsumePrefix(&patterns[i], "[") && absl::ConsumeSuffix(&patterns[i], "]");
       fits = i < words.size() ? Fits(patterns[i], words[i]) : is_optional;
     }
-    if (fits) return absl::OkStatus();
+    if (!fits) continue;
+    const std::vector<std::string> options = OptionsOf(verb);
+    bool is_option = false;
+    for (size_t i = 1; i < words.size(); ++i) {
+      is_option |= absl::StartsWith(patterns[i], "NAME=") ||
+                   (patterns[i] == "OPERATION" && absl::StartsWith(words[i], "id="));
+      if (is_option && !Fits(absl::StrJoin(options, "|"), words[i]))
+        return invalid(words[i], " is not an option; use ", absl::StrJoin(options, ", "));
+    }
+    return absl::OkStatus();
   }
   return forms.empty() ? invalid("there is no such command")
                        : invalid("the form is ", absl::StrJoin(forms, ", or "));
@@ -266,8 +311,11 @@ bool Script::Fits(absl::string_view pattern, const std::string& word) const {
            NumberOf(word).value_or(UINT64_MAX) <= Cluster::kWirePacketsMax;
   if (absl::ConsumePrefix(&pattern, "NAME="))
     return word[0] != '-' && absl::StrContains(word, '=') && Fits(pattern, word.substr(word.find('=') + 1));
-  if (pattern == "ttl=NUMBER") return absl::StartsWith(word, "ttl=") && Fits("NAME=NUMBER", word);
-  if (pattern == "field=NAME") return absl::StartsWith(word, "field=");
+  if (const size_t equals = pattern.find('='); equals != pattern.npos) {
+    return absl::StartsWith(word, pattern.substr(0, equals + 1)) &&
+           Fits(pattern.substr(equals + 1), word.substr(equals + 1));
+  }
+  if (pattern == "VERSION") return absl::StrContains(word, '@');
   if (absl::ConsumePrefix(&pattern, "NUMBER")) return NumberOf(word, pattern).has_value();
   return std::isupper(pattern[0]) != 0 || pattern == word;
 }
@@ -300,20 +348,9 @@ void Script::AddNode(const Words& words) {
 void Script::SetTuning(const Words& words) {
   for (size_t i = 1; i < words.size(); ++i) {
     const auto [name, value] = SplitOption(words[i]);
-    const uint64_t number = *NumberOf(value);
-    if (name == "latency_ms") tuning_.latency_ms = std::max<uint64_t>(1, number);
-    if (name == "tombstone_retention_ms") tuning_.tombstone_retention_ms = number;
-    if (name == "chunk_bytes") tuning_.chunk_bytes = number;
-    if (name == "window_bytes") tuning_.window_bytes = number;
-    if (name == "full_sync_keys_min") tuning_.full_sync_keys_min = number;
-    if (name == "wall_ms") tuning_.wall_ms = std::min(number, kUnixMsMax);
-    if (name == "seed") tuning_.seed = number;
-    if (name == "relay_ms") tuning_.relay_ms = number;
-    if (name == "live_gather_ms") tuning_.live_gather_ms = number;
-    if (name == "repair_after_ms") tuning_.repair_after_ms = number;
-    if (name == "live_gather_bytes") tuning_.live_gather_bytes = number;
-    if (name == "requests_max") tuning_.requests_max = number;
-    if (name == "ledger_entries_max") tuning_.ledger_entries_max = number;
+    for (const auto& [known, set] : kParameters) {
+      if (name == known) set(*NumberOf(value), &tuning_);
+    }
   }
 }
 
