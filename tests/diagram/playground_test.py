@@ -297,6 +297,8 @@ class Chromium(InEveryBrowser, InChromium):
                 player.go_to(title, solved(steps), number)
                 player.run(commands)
                 player.sees("#lesson", re.escape(advice))
+                if isinstance(steps[number - 1], int):  # A question has no "Do it for me".
+                    player.undo(number)
                 player.play(solved(steps), first=number)
 
     def test_undo_lets_the_student_try_again(self):
@@ -449,11 +451,10 @@ class Chromium(InEveryBrowser, InChromium):
 
     def test_a_failed_seed(self):
         path = self.enterContext(tempfile.TemporaryDirectory()) + "/seed.playground"
-        run = subprocess.run(
-            [sys.argv[1], "--mutation", "loser-not-recorded", "--replay", "6", "--brief", "--draw", path],
-            capture_output=True,
-            text=True,
-        )
+        sim = [sys.argv[1], "--mutation", "loser-not-recorded"]
+        search = subprocess.run([*sim, "--shape", "cluster", "--jobs", "1", "--failures", "1"], capture_output=True, text=True)
+        seed = re.search(r"--replay (\d+) --draw", search.stdout)[1]
+        run = subprocess.run([*sim, "--replay", seed, "--brief", "--draw", path], capture_output=True, text=True)
         self.assertEqual(run.returncode, 1, run.stderr)
         player = self.player
         player.click("#tab-Script")
