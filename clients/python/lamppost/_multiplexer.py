@@ -173,6 +173,8 @@ class _Stream:
             return
         # A proxy that has broken a stream may have a limit that breaks the next one, too.
         is_lasting = _failure_of_lost_call(status).is_proxy_fault if lost else status.code == Code.UNIMPLEMENTED
+        if self._is_writing and status.code == Code.INTERNAL:
+            is_lasting = False  # After a failed write, grpc.aio reports this in place of the real status.
         pauses = self._owner._pauses
         pauses.open_from = max(pauses.open_from, self._loop.time() + (_LONG_PAUSE_S if is_lasting else _SHORT_PAUSE_S))
 
