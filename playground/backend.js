@@ -49,7 +49,7 @@ export class Backend {
 
   // Returns a golden script with its output. A list of commands becomes a script with one block for each.
   withOutput(text) {
-    return new Core(this.module).ask('play', /^----$/m.test(text) ? text : text.replace(/^\w.*/gm, '$&\n----\n'));
+    return new Core(this.module).ask('play', /^----$/m.test(text) ? text : text.replace(/^[ \t]*(\w.*)/gm, '$1\n----\n'));
   }
 
   // Replaces the cluster by that at the beginning of a lesson. Skips the commands that fail; see Timeline.mistakes.

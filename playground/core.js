@@ -55,7 +55,7 @@ export class Core {
     try {
       start = this.#exports.answer(this.#handle);
     } catch (error) {
-      throw new Error(`The simulation has stopped: ${this.#log.replace(/.* failed: /s, '') || error.message}`);
+      throw new Error(`The simulation has stopped: ${this.#log.replace(/.* failed: /s, '').trim() || error.message}`);
     }
     const answer = JSON.parse(new TextDecoder().decode(this.#bytes().subarray(start, this.#bytes().indexOf(0, start))));
     if (answer.error) throw new Error(answer.error);
@@ -200,6 +200,16 @@ export class Timeline {
   }
 }
 
+function headerOf(line) {
+  try {
+    const header = JSON.parse(line);
+    if (Array.isArray(header.ids) && header.entries.at(-1).untilUs >= 0) return header;
+  } catch {
+    // Reported below.
+  }
+  throw new Error('A text that begins with "{" must be a recording from ./run soak --replay SEED --draw FILE.playground.');
+}
+
 // A run of the simulator from `./run soak --replay SEED --draw FILE.playground`; see tests/sim/drawing.h. It reads like a
 // Timeline, but takes no commands.
 export class Recording {
@@ -213,7 +223,7 @@ export class Recording {
       problems: this.problems,
       ids: this.ids,
       entries: this.entries,
-    } = JSON.parse(text.slice(0, end)));
+    } = headerOf(text.slice(0, end)));
     this.position = this.entries.length;
     this.core = new Core(module);
     this.core.ask('open', text.slice(end + 1));

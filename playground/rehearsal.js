@@ -2,6 +2,7 @@
 import { isTask, parseLessons } from '../clients/console/lesson_text.js';
 import { describe, marksOf, trueAnswerOf, unmetOf } from '../clients/console/lesson_words.js';
 import { Backend } from './backend.js';
+import { Core } from './core.js';
 import { SimulatedStage } from './stage.js';
 
 // Takes the place of the page, and is also the scene that conditions look at.
@@ -36,10 +37,17 @@ class Rehearsal {
 
   // Tries all commands. Tests the conditions only while isSound(), because a mistake also spoils the later steps.
   async play(isSound) {
-    const { steps } = this.#lesson;
+    const { commands, steps } = this.#lesson;
     this.#stage.prepare(this.#lesson);
     for (const { line, text } of this.backend.timeline.mistakes) this.#report(line, text);
+    const { entries } = this.backend.timeline;
+    for (const command of commands) {
+      const outputs = entries.filter(({ line }) => line === command.text).map(({ output }) => output);
+      if (isSound()) this.#checkOutput(command, outputs.join(''));
+    }
     for (const [i, step] of steps.entries()) {
+      for (const condition of isTask(step) ? [...step.while, ...step.until] : step.answers.flatMap((each) => each.if))
+        this.#checkVerb(condition);
       if (!isTask(step)) continue;
       await this.refresh();
       this.begun = marksOf(this);
@@ -52,10 +60,25 @@ class Rehearsal {
 
   #perform(command, isSound) {
     try {
-      if (this.#stage.perform(command).includes('nothing is on the wire') && command.words[0] !== 'wire' && isSound())
-        this.#report(command.line, `cannot run '${command.text}': no such message is in flight.`);
+      const output = this.#stage.perform(command);
+      if (isSound()) this.#checkOutput(command, output);
     } catch (error) {
       this.#report(command.line, error.message);
+    }
+  }
+
+  #checkOutput({ line, text, words }, output) {
+    if (output.includes('nothing is on the wire') && words[0] !== 'wire')
+      this.#report(line, `cannot run '${text}': no such message is in flight.`);
+  }
+
+  // With a misspelt command, "not just" would always hold.
+  #checkVerb({ line, name, words: [verb] }) {
+    if (!verb || !['did', 'just'].includes(name)) return;
+    try {
+      new Core(this.backend.module).ask('run', verb);
+    } catch (error) {
+      if (error.message.endsWith('there is no such command')) this.#report(line, `"${verb}" is not a command.`);
     }
   }
 

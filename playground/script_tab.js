@@ -1,9 +1,20 @@
 // The Script tab: the commands so far, and the reader's own script or lessons. Only the reader changes the reader's text.
-import { button, hint, make, remembered, row } from '../clients/console/elements.js';
+import { button, byId, hint, make, remembered, row } from '../clients/console/elements.js';
 import { hasLessons } from '../clients/console/lesson_text.js';
 import { countOf } from '../clients/console/state.js';
 
 const OUTPUT_LINES_MAX = 30;
+
+// Selects the line that a mistake names, because the editor has no line numbers.
+function showLineOf(mistake) {
+  const editor = byId('script');
+  const all = editor.value.split('\n');
+  const lines = all.slice(0, Number(mistake.match(/\d+/)[0]));
+  const end = lines.join('\n').length;
+  editor.focus();
+  editor.setSelectionRange(end - lines.at(-1).length, end);
+  editor.scrollTo(0, (editor.scrollHeight * lines.length) / all.length - editor.clientHeight / 2);
+}
 
 export class ScriptTab {
   name = 'Script';
@@ -47,6 +58,7 @@ export class ScriptTab {
       page.attempt(() => {
         if (hasLessons(text)) throw new Error('A lesson has no output. Add the output only to a plain script.');
         keep(page.backend.withOutput(text));
+        this.#mistakes = []; // The lines have moved.
       });
     const output = timeline.entries
       .slice(0, timeline.position)
@@ -59,6 +71,7 @@ export class ScriptTab {
       make('textarea', {
         id: 'script',
         rows: 8,
+        wrap: 'off',
         spellcheck: 'false',
         'aria-label': 'Script',
         oninput: ({ target }) => {
@@ -70,8 +83,12 @@ export class ScriptTab {
       make(
         'ul',
         { id: 'mistakes', class: 'bad' },
-        this.#mistakes.map((mistake) => make('li', {}, mistake)),
+        this.#mistakes.map((mistake, i) =>
+          make('li', {}, button(`mistake-${i}`, mistake, () => showLineOf(mistake), { class: 'plain', title: 'Show this line' })),
+        ),
       ),
+      this.#mistakes.length > 0 &&
+        hint('docs/labs/teaching.md lists the fields and commands. Write a MESSAGE as A->B, and a space in a value as \\040.'),
       row(
         button('play', 'Play this text', play, { class: 'primary' }),
         button('add-output', 'Add the output', addOutput, { title: 'Turns the text into a golden test' }),

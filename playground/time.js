@@ -221,7 +221,7 @@ export class TimeView {
         'span',
         {},
         make('b', {}, `${from} → ${to} `),
-        shortened(detail || what, 24),
+        shortened(detail.replace(/^a record of the conflict ledger/, 'a ledger record') || what, 24),
         make('small', {}, ` sent at ${counterOf(counter, this.#page.state.unixMs)}`),
       ),
       make('span', {}, ACTIONS.map(action)),

@@ -57,15 +57,18 @@ TYPOS = [
     ("put A x 1", "put D x 1", 2, "cannot run 'put D x 1'"),
     ("put A x 1", "put A x 1 tll=500", 2, "cannot run 'put A x 1 tll=500': tll=500 is not an option"),
     ("put A x 1", "tuning latncy_ms=5", 2, "cannot run 'tuning latncy_ms=5': latncy_ms=5 is not an option"),
+    ("put A x 1", "put A x 1\ndrop B->C key=x", 3, "cannot run 'drop B->C key=x': no such message"),
     ("# right:", "# rigth:", 6, '"rigth" is not a field'),
     ("# right:", "# wrong:", 4, 'the question needs exactly one "right"'),
     ("# wrong: no", "# wrong no", 5, '"wrong" needs a colon'),
     ("# right: yes", "# right: yes\n# if: value B x 2", 4, "after the commands of the next task, the right answer"),
     ("# right: yes", "# right: yes\nrun 50ms", 7, "a command belongs below a task"),
     ("# time: stopped", "# time: stoped", 9, '"time" must be stopped'),
+    ("# time: stopped", "# while: not just dorp", 9, '"dorp" is not a command'),
     ("drop A->B", "dorp A->B", 10, "cannot run 'dorp A->B key=x': there is no such command"),
     ("drop A->B", "drop B->A", 10, "cannot run 'drop B->A key=x': no such message"),
     ("run 2000ms", "run 2s", 11, "cannot run 'run 2s'"),
+    ("run 2000ms", "run 2000000ms", 11, "cannot run 'run 2000000ms': use tick"),
     ("run 2000ms", "get D x", 11, "cannot run 'get D x'"),
     ("run 2000ms", "run 50ms", 12, "after the commands of the task it is not true that B has x"),
     ("# until:", "# untill:", 12, '"untill" is not a field'),
@@ -388,6 +391,18 @@ class Chromium(InEveryBrowser, InChromium):
             self.assertIn(error, "".join(self.player.mistakes_of(text)))
             self.player.sees("#node-A", "clock 3")
 
+    def test_a_text_that_only_begins_like_a_recording(self):
+        for text in ("{value A x}\n", "{}\n", '{"ids": ["A"], "entries": []}\n'):
+            self.player.submit(text)
+            self.player.sees("#message", "must be a recording")
+            self.player.click("#dismiss")
+
+    def test_adding_the_output_runs_indented_commands(self):
+        self.player.mistakes_of("fly")
+        self.player.submit("cluster A\n  get A x", "#add-output")
+        self.player.until(SCRIPT, lambda text: "get A x\n----\nx is not there" in text)
+        self.assertFalse(self.player.has("#mistakes li"))
+
     def test_each_mistake_is_named_with_its_line(self):
         for right, wrong, line, description in TYPOS:
             with self.subTest(wrong):
@@ -398,6 +413,16 @@ class Chromium(InEveryBrowser, InChromium):
         self.assertEqual(lines, ["Line 2", "Line 10", "Line 12", "Line 13"])
         script = "cluster A\n\n# A comment.\nstart B\n----\nsome output\n\nstart A\nfly\n"
         self.assertEqual([mistake.split(":")[0] for mistake in self.player.mistakes_of(script)], ["Line 4", "Line 9"])
+
+    def test_a_click_on_a_mistake_shows_its_line(self):
+        self.player.mistakes_of("cluster A\n" + "# A comment.\n" * 50 + "fly\n" + "# A comment.\n" * 50)
+        self.player.click("#mistake-0")
+        text, top, bottom = self.player.page.value("""(editor => [
+          editor.value.slice(editor.selectionStart, editor.selectionEnd),
+          editor.scrollTop / editor.scrollHeight, (editor.scrollTop + editor.clientHeight) / editor.scrollHeight,
+        ])(document.activeElement)""")
+        self.assertEqual(text, "fly")
+        self.assertTrue(top < 0.49 and bottom > 0.51, (top, bottom))
 
     def test_the_lessons_of_the_playground_pass_the_check(self):
         for path in pathlib.Path("playground/lessons").glob("*.txt"):
