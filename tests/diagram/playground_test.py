@@ -477,9 +477,9 @@ class Chromium(InEveryBrowser, InChromium):
     def test_a_failed_seed(self):
         path = self.enterContext(tempfile.TemporaryDirectory()) + "/seed.playground"
         sim = [sys.argv[1], "--mutation", "loser-not-recorded"]
-        search = subprocess.run([*sim, "--shape", "cluster", "--jobs", "1", "--failures", "1"], capture_output=True, text=True)
+        search = subprocess.run([*sim, "--shape", "cluster", "--jobs", "1", "--failures", "1"], capture_output=True, text=True, check=False)
         seed = re.search(r"--replay (\d+) --draw", search.stdout)[1]
-        run = subprocess.run([*sim, "--replay", seed, "--brief", "--draw", path], capture_output=True, text=True)
+        run = subprocess.run([*sim, "--replay", seed, "--brief", "--draw", path], capture_output=True, text=True, check=False)
         self.assertEqual(run.returncode, 1, run.stderr)
         player = self.player
         player.click("#tab-Script")
