@@ -32,7 +32,7 @@ class Playground extends Page {
     this.diagram.events = DRAWN_EVENTS;
     this.tabs.push(this.#scriptTab);
     this.lessons.stage = new SimulatedStage(this);
-    for (const text of [clockLessons, consoleLessons, faultLessons]) this.lessons.load(text);
+    this.#adoptLessons('');
     const onchange = ({ target }) => {
       const count = Number(target.value);
       target.value = '';
@@ -99,7 +99,7 @@ class Playground extends Page {
 
   #adoptLessons(text) {
     this.#ownLessons = text;
-    [this.lessons.suggested] = this.lessons.load(text);
+    [this.lessons.suggested] = this.lessons.load(clockLessons, consoleLessons, faultLessons, text);
   }
 
   nodeControls({ id, error, status }) {

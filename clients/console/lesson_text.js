@@ -155,6 +155,7 @@ function checkPlaceholders({ line, text }, lesson, report) {
   }
   const open = text.replace(PLACEHOLDER, '').match(/\{[A-Za-z]+(?= |$)/);
   if (open) report(line, `"${open[0]}" has no closing brace.`);
+  if (text.split('}').length > text.split('{').length) report(line, '"}" has no opening brace.');
 }
 
 function checkSteps(lesson, report) {

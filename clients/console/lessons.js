@@ -33,12 +33,13 @@ export class Lessons {
     this.stage = new ClusterStage(page);
   }
 
-  // Adds lessons, and replaces those with the same titles. Returns the titles.
-  load(text) {
-    const { lessons, mistakes } = parseLessons(text);
+  // Replaces all lessons. A lesson takes the place of an earlier one with its title. Returns the titles of the last text.
+  load(...texts) {
+    const parsed = texts.map(parseLessons);
+    const mistakes = parsed.flatMap((each) => each.mistakes);
     if (mistakes.length > 0) throw errorOf(mistakes);
-    for (const lesson of lessons) this.#all.set(lesson.title, lesson);
-    return lessons.map(({ title }) => title);
+    this.#all = new Map(parsed.flatMap(({ lessons }) => lessons.map((lesson) => [lesson.title, lesson])));
+    return parsed.at(-1).lessons.map(({ title }) => title);
   }
 
   // Starts a lesson. An empty title leaves the current lesson.

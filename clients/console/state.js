@@ -31,8 +31,11 @@ export const serving = (state) => answering(state).filter(({ status }) => !statu
 export const isPaused = (node) => node.faults.some((fault) => fault.pause);
 export const faultOf = (from, to) => from.faults.find((fault) => fault.to === to.id);
 export const peerOf = (from, to) => (from.error ? undefined : from.status.peers?.find((peer) => peer.nodeId === to.id));
-export const isHeld = (state, node) =>
-  answering(state).every((other) => other === node || msOf(faultOf(other, node)?.delay) >= HOLD_MS);
+export function isHeld(state, node) {
+  const others = answering(state).filter((other) => other !== node);
+  const faults = others.length > 0 ? others.map((other) => faultOf(other, node)) : node.faults;
+  return faults.length > 0 && faults.every((fault) => msOf(fault?.delay) >= HOLD_MS);
+}
 export const hasFaults = (state) => state.nodes.some((node) => node.faults.length > 0);
 export const openConflictsOf = (state) => Math.max(0, ...answering(state).map(({ status }) => status.ledgerOpen ?? 0));
 // Returns a third node that carries the writes of `from` to `to` over links without faults, if there is one.

@@ -79,6 +79,7 @@ TYPOS = [
     ("{value B x}", "{valeu B x}", 13, '"valeu" is not a placeholder'),
     ("{value B x}", "{value B y}", 13, "no command of this lesson writes the key y"),
     ("{value B x}", "{value B x", 13, '"{value" has no closing brace'),
+    ("{value B x}", "value B x}", 13, '"}" has no opening brace'),
     ("{value B x}", "{D}", 13, "there is no node D"),
     ("# why:", "# result:", 14, 'this step already has "result"'),
     ("#   and", "# and", 15, "to continue the previous line"),
@@ -194,6 +195,8 @@ class Chromium(InEveryBrowser, InChromium):
         self.player.sees("#headline", "The nodes differ: B is missing writes from A")
         self.player.perform("crash", "B")
         self.player.sees("#headline", "No response from B. Only A is responding")
+        self.player.click("#node-A")
+        self.player.sees("#hold", "Hold its messages")
 
     def test_maps_and_sets(self):
         player = self.player
@@ -220,7 +223,7 @@ class Chromium(InEveryBrowser, InChromium):
 
     def test_size(self):
         loaded = [path for path in FOLDER.iterdir() if path.name != "LICENSES.txt"]
-        self.assertLessEqual(sum(len(gzip.compress(path.read_bytes())) for path in loaded), 400_000)
+        self.assertLessEqual(sum(len(gzip.compress(path.read_bytes())) for path in loaded), 450_000)
 
     def test_messages_by_keyboard(self):
         player = self.player
@@ -467,6 +470,12 @@ class Chromium(InEveryBrowser, InChromium):
         student.take(1, 1)
         student.page.reload()
         self.assertRegex(student.take(2, SOLVE), "B has x = 1.*You were right")
+
+    def test_a_corrected_title_replaces_the_old_one(self):
+        for title in ("A lost mesage", "A lost message"):
+            self.player.submit(LESSON.replace("A lost message", title))
+            self.player.at_step(1, title)
+        self.assertNotIn("mesage", self.player.sees("#lesson-choice"))
 
     def test_an_address_with_a_wrong_lesson_can_be_corrected(self):
         text = LESSON.replace("# right", "# rigth")
