@@ -74,12 +74,12 @@ std::optional<SnapshotHeader> ReadHeaderOfBackup(const std::string& path) {
 }  // namespace
 
 std::optional<BackupState> ReadBackupState(const std::string& folder, absl::Time now) {
-  struct stat of_folder {};
+  struct stat of_folder{};
   if (stat(folder.c_str(), &of_folder) != 0) return std::nullopt;
   BackupState state;
   for (const std::filesystem::path& path : FilesIn(folder)) {
     state.has_failed |= path.filename() == kBackupFailedFile;
-    struct stat file {};
+    struct stat file{};
     if (path.extension() != ".snapshot" || stat(path.c_str(), &file) != 0) continue;
     if (S_ISREG(file.st_mode) && file.st_size > 0)
       state.saved = std::max(state.saved, std::optional(absl::FromTimeT(file.st_mtime)));
