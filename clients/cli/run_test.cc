@@ -170,8 +170,10 @@ TEST_F(RunTest, DoesNotSuggestATimeoutToACommandThatWouldNotWait) {
 TEST_F(RunTest, ReportsAServerThatIsNotAKvNode) {
   client::FakeFunctionServer server("A");
   EXPECT_EQ(Run({"--node", server.address(), "get", "x"}), 3);
-  EXPECT_EQ(err_,
-            "lamppost: failed: UNIMPLEMENTED: the server at " + server.address() + " is not a lamppost-kv\n");
+  EXPECT_EQ(
+      err_,
+      "lamppost: failed: UNIMPLEMENTED: the server at " + server.address() +
+          " is not a lamppost-kv, or is too old for this command; check the address, or upgrade the nodes\n");
   EXPECT_EQ(Run({"--node", server.address(), "put", "x", "1"}), 3);
   EXPECT_THAT(err_, HasSubstr("is not a lamppost-kv"));
 }

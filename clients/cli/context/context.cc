@@ -56,8 +56,8 @@ std::string CodeAndReason(const absl::Status& status) {
   return absl::StrCat(absl::StatusCodeToString(status.code()), reason.empty() ? "" : "/", Printable(reason));
 }
 
-// Explains that the address belongs to another kind of server. gRPC itself then returns UNIMPLEMENTED,
-// without a Lamppost reason. The client of functions has its own explanation.
+// Explains that the address belongs to another kind of server, or to an older node. gRPC itself then returns
+// UNIMPLEMENTED, without a Lamppost reason. The client of functions has its own explanation.
 void ExplainWrongServer(Verb verb, Failure* failure) {
   if (failure->status.code() != absl::StatusCode::kUnimplemented || !ErrorReason(failure->status).empty()) {
     return;
@@ -65,8 +65,11 @@ void ExplainWrongServer(Verb verb, Failure* failure) {
   if (IsAboutFunctions(verb)) return;
   const std::string server =
       failure->server.empty() ? "a server" : absl::StrCat("the server at ", failure->server);
-  failure->status =
-      MakeError(absl::StatusCode::kUnimplemented, "", absl::StrCat(server, " is not a lamppost-kv"));
+  failure->status = MakeError(
+      absl::StatusCode::kUnimplemented, "",
+      absl::StrCat(
+          server,
+          " is not a lamppost-kv, or is too old for this command; check the address, or upgrade the nodes"));
 }
 
 // Adds what the user can do if no server is reachable: correct the address, or wait for the server.
