@@ -72,7 +72,9 @@ export const conditionOf = ({ value, version }) => (value ? { version } : { exis
 
 const changeOf = (node, key) =>
   Object.assign(
-    new Error(`Nothing was changed, because ${node} has a newer value of ${shortened(key, 60)}. Review that value first.`),
+    new Error(
+      `Nothing was changed, because ${node} no longer has the shown value of ${shortened(key, 60)}. Review the key first.`,
+    ),
     { reason: 'CONDITION_FAILED' },
   );
 
@@ -182,7 +184,7 @@ export class Backend {
         return node
           ? this.#changeLinks(node, words[0], 'ClearLinkFaults', (to) => ({ to }))
           : Promise.all(
-              answering(this.#state)
+              this.#state.nodes
                 .filter(({ faults }) => faults.length > 0)
                 .map(({ id }) => this.#changeFault(id, 'ClearLinkFaults')),
             );
@@ -209,10 +211,7 @@ export class Backend {
     await this.#readNodes();
     if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
     for (const node of answering(state)) node.status = statusDespiteDelays(state, node);
-    state.verdict = await this.#postAtOnce(
-      'verdict',
-      state.nodes.map(({ address, error, status }) => (error ? { address, error } : { address, status })),
-    );
+    state.verdict = await this.#judge();
     if (timeline) this.#followData();
     state.hasSession = Boolean(this.#saved.session);
     state.unixMs = Date.now();
@@ -260,6 +259,15 @@ export class Backend {
   // Returns {text} or {error} for each id of --metrics.
   readMetrics() {
     return this.#post('metrics');
+  }
+
+  // A late status can arrive during this call, so the verdict keeps the facts on which it rests.
+  async #judge() {
+    const { nodes } = this.#state;
+    const late = nodes.filter(({ isLate }) => isLate).map(({ id }) => id);
+    const hasStatus = answering(this.#state).length > 0;
+    const reports = nodes.map(({ address, error, status }) => (error ? { address, error } : { address, status }));
+    return { ...(await this.#postAtOnce('verdict', reports)), late, hasStatus };
   }
 
   async #checkSeen(node, { conflict, version }) {

@@ -108,7 +108,7 @@ export class ConflictsView {
   }
 
   render() {
-    if (!this.#ledger) return card('', make('p', { class: 'empty' }, 'Reading…'));
+    if (!this.#ledger) return card('', make('p', { class: 'empty' }, this.#source ? 'Reading…' : 'No node is responding.'));
     const { conflicts, error } = this.#ledger;
     const matches = this.#matches(this.#ledger);
     if (this.#first >= matches.length) this.#first = 0;

@@ -117,10 +117,9 @@ export function healthOfWitness(state) {
 // The verdict treats a late node as unreachable, and judges it by the reports of its peers. Those reports can prove a
 // problem, but the peers need a few seconds to notice a node that hangs. So a late node prevents a green headline.
 export function headlineOf(state) {
-  const { served, safe, sentence, findings, advice } = state.verdict;
-  const late = state.nodes.filter((node) => node.isLate);
-  if (late.length > 0 && (safe || answering(state).length === 0))
-    return { tone: 'warning', word: 'No verdict', what: `Waiting for the status of ${namesOf(late)}.` };
+  const { served, safe, sentence, findings, advice, late, hasStatus } = state.verdict;
+  if (late.length > 0 && (safe || !hasStatus))
+    return { tone: 'warning', word: 'No verdict', what: `Waiting for the status of ${listOf(late)}.` };
   const [, word, what] = sentence.match(/^(.*?): (.*)$/s);
   const tone = !served ? 'bad' : safe && findings.length === 0 ? 'good' : 'warning';
   return { tone, word, what, advice };

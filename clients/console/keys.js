@@ -88,7 +88,7 @@ class Listing {
   }
 
   get summary() {
-    if (!this.isComplete) return this.#keys ?? 'Counting…';
+    if (!this.isComplete) return this.#keys ?? (this.error ? '' : 'Counting…');
     const keys = this.rows.reduce((sum, item) => sum + Number(item.keys ?? 1), 0);
     const bytes = this.rows.reduce((sum, item) => sum + Number(item.storedBytes), 0);
     return `${countOf(keys, 'key')}, ${bytesOf(bytes)}`;

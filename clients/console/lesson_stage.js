@@ -1,11 +1,14 @@
 // The stage of a lesson on a real cluster: resets the cluster, and runs solutions. playground/stage.js has the same
 // functions for a simulated cluster.
 import { newRequestId } from './backend.js';
-import { agree, answering, describeFault, hasFaults, identityOf, listOf } from './state.js';
+import { agree, describeFault, hasFaults, identityOf, listOf } from './state.js';
 
 const WAIT_MS = 15_000;
 const POLL_MS = 100;
 const RESET_ROUNDS_MAX = 4;
+
+// A node that is merely slow is not missing.
+const isMissing = ({ error, isLate }) => Boolean(error) && !isLate;
 
 export class ClusterStage {
   #page;
@@ -67,8 +70,8 @@ export class ClusterStage {
     const { backend, state } = this.#page;
     await Promise.all([
       backend.run(['session', 'off']),
-      // The state may not show the latest fault yet, so every node is asked.
-      ...answering(state).map(({ id }) => backend.call(id, 'AdminService/ClearLinkFaults')),
+      // The state may not show the latest fault yet, so every node is asked, even a slow one.
+      ...state.nodes.filter((node) => !isMissing(node)).map(({ id }) => backend.call(id, 'AdminService/ClearLinkFaults')),
       // Most lessons work without a function server.
       ...backend.servers.map((_, i) => backend.callServer(i, 'FaultService/ClearFaults').catch(() => {})),
     ]);
@@ -122,8 +125,8 @@ export class ClusterStage {
     return (await this.reaches(() => true)) && this.checkpoint(lesson) === checkpoint;
   }
 
-  // The ids of the nodes that do not respond, as text. A node that is merely slow does not count.
+  // The ids of the nodes that do not respond, as text.
   get #missing() {
-    return listOf(this.#page.state.nodes.filter(({ error, isLate }) => error && !isLate).map(({ id }) => id));
+    return listOf(this.#page.state.nodes.filter(isMissing).map(({ id }) => id));
   }
 }

@@ -2,7 +2,8 @@
 //
 // A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}. The state of a real cluster
 // also has:
-//   verdict         as `lamppost health -o json` prints it, with the `advice` that the command prints without -o json
+//   verdict         as `lamppost health -o json` prints it, with the `advice` that the command prints without -o json,
+//                   the ids of the nodes that were `late` for it, and whether it `hasStatus` of any node
 //   isDataBehind    the keys, entries and conflicts may be older than the status of the nodes
 //   isDataOutdated  the latest read of the keys, entries and conflicts is overdue or has failed
 // A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version, expiresAt}; a deleted key has

@@ -77,6 +77,7 @@ class Reader:
             spot = self.until(f"{SPOT}({quoted})")
             self.page.value(f"""window.isHit = false, addEventListener('click', event => {{
               window.isHit = Boolean(event.target.closest({quoted}));
+              window.clickedId = event.target.closest('[id]')?.id;
               if (!window.isHit) event.stopPropagation(), event.preventDefault();
             }}, {{capture: true, once: true}})""")
             self.page.click(*spot)

@@ -20,8 +20,12 @@ from tests.support.servers import RedisNode, make_primary, wait_until_protected
 KV, ADMIN = "lamppost.kv.v1.KvService/", "lamppost.kv.v1.AdminService/"
 FUNCTIONS = "lamppost.rpc.v1.FunctionService/"
 CHANGES = ["Put", "Delete", "Increment", "Expire", "UpdateMap", "UpdateSet", "ResolveConflict", "SetLinkFault",
-           "ClearLinkFaults", "Call", "CancelCall", "AddFault"]
-IS_IDLE = "!document.querySelector('[aria-busy]')"
+           "ClearLinkFaults", "Call", "CancelCall", "AddFault", "ClearFaults"]
+IS_IDLE = "!document.querySelector('[aria-busy], #lesson-busy')"
+# The buttons that change nothing in the cluster, by their kind_of. lessons_test.py double-clicks lesson-next.
+HARMLESS = {"view", "cell", "name", "open", "path", "freeze", "earlier", "step-back", "step-on", "later", "save-svg",
+            "save-html", "conflicts-reload", "select-all", "keep-winners", "keep-losers", "resolve-cancel", "keys-reload",
+            "key-edit", "key-delete", "key-cancel", "calls-older", "previous", "next", "lesson-next"}
 # Prints a line, and a second one once the file $0 exists.
 TALK = 'echo first; until [ -e "$0" ]; do sleep 0.1; done; echo second; sleep 600'
 
@@ -36,6 +40,11 @@ def setUpModule():
 
 def with_id(element_id):
     return f"[id={json.dumps(element_id, ensure_ascii=False)}]"
+
+
+def kind_of(button_id):
+    """Removes the name of a key, node or view from the id."""
+    return re.sub(r"^(view|cell|name|open|path|replace|delete-on|keep-winner|keep-loser)-.*", r"\1", button_id)
 
 
 @contextlib.contextmanager
@@ -68,6 +77,13 @@ class PageTest(unittest.TestCase):
         reader.sees("#key-details dl")
         return reader
 
+    def record(self, reader, expression):
+        """Collects the elements of an array after each change of the page. Returns a function that returns all of them."""
+        reader.page.value(f"""window.recorded = new Set(), new MutationObserver(() => {{
+          for (const each of {expression}) recorded.add(each);
+        }}).observe(document.body, {{subtree: true, childList: true, characterData: true}})""")
+        return lambda: reader.page.value("[...recorded]")
+
     def assert_absent(self, reader, selector):
         self.assertIsNone(reader.page.value(f"document.querySelector({json.dumps(selector)})?.outerHTML"))
 
@@ -83,6 +99,9 @@ class ClusterTest(PageTest):
         cls.a, cls.b, cls.c = cls.cluster.nodes.values()
         cls.server = cls.cluster.server
         cls.address = cls.cluster.start_console()[1]
+
+    def setUp(self):
+        self.clicked = set()  # The kinds of the buttons that have passed assert_acts_once.
 
     def tearDown(self):
         for node in self.cluster.nodes.values():
@@ -133,6 +152,7 @@ class ClusterTest(PageTest):
         before = changes()
         reader.hold_requests(*[f"*/{method}" for method in CHANGES])
         spot = reader.click(selector)
+        self.clicked.add(kind_of(reader.page.value("clickedId")))
         wait_for(f"a request of {selector}", lambda: changes() - before)
         if reader.page.value(f"document.elementFromPoint(...{spot}).matches({json.dumps(selector)})"):
             reader.page.click(*spot)
@@ -143,8 +163,19 @@ class ClusterTest(PageTest):
         self.assertEqual(changes() - before, expected, selector)
         self.assertEqual(reader.sees("#message"), "", selector)
 
-    def test_each_control_of_the_picture_acts_once(self):
+    def test_each_control_acts_once(self):
         reader = self.open("Timeline")
+        buttons = self.record(reader, "[...document.querySelectorAll('button:not(#viewer-controls *)')].map(each => each.id)")
+        self.double_click_in_the_picture(reader)
+        self.double_click_in_the_table(reader)
+        self.double_click_in_a_lesson(reader)
+        self.double_click_in_the_other_views(reader)
+        kinds = set(map(kind_of, buttons()))
+        reader.page.reload()  # Ends the request of the running call, which keeps its form busy.
+        self.assert_acts_once(reader, "#cancel-call", CancelCall=1)
+        self.assertEqual(kinds - HARMLESS, self.clicked)
+
+    def double_click_in_the_picture(self, reader):
         reader.click("#link-A-B")
         for selector in "#delay", "#lose", "#cut":
             self.assert_acts_once(reader, selector, SetLinkFault=2)
@@ -161,9 +192,8 @@ class ClusterTest(PageTest):
         reader.sees("#hold", "Release")
         self.assert_acts_once(reader, "#hold", ClearLinkFaults=4)
 
-    def test_each_control_of_the_table_acts_once(self):
+    def double_click_in_the_table(self, reader):
         self.cause_conflicts(*[f"once/{i}" for i in range(4)])
-        reader = self.open("Timeline")
         reader.enter("#prefix", "once")
         reader.sees("#conflicts", "4 open")
         self.assert_acts_once(reader, "[id^='keep-winner-once/0']", ResolveConflict=1)
@@ -187,10 +217,20 @@ class ClusterTest(PageTest):
         reader.click("#name-once")
         self.assert_acts_once(reader, "#delete-on-A", Delete=1)
 
-    def test_each_control_of_the_other_views_acts_once(self):
+    def double_click_in_a_lesson(self, reader):
+        healing = {"ClearLinkFaults": 3, "ClearFaults": 1}
+        self.assert_acts_once(reader, "#lesson-start", **healing)
+        reader.perform("pause", "A")
+        reader.sees("#node-A", "paused")
+        self.assert_acts_once(reader, "#lesson-undo", **healing)
+        self.assert_acts_once(reader, "#lesson-solve", Put=1)
+        self.assert_acts_once(reader, "#lesson-again", **healing, Delete=1)
+        self.assert_acts_once(reader, "#lesson-leave", **healing)
+
+    def double_click_in_the_other_views(self, reader):
         self.cause_conflicts("twice", "twice/later")
         self.put("twice/later", "later")
-        reader = self.open("Conflicts")
+        reader.click("#view-Conflicts")
         self.assert_acts_once(reader, ".later button", ResolveConflict=1)
         reader.until("!document.querySelector('.later')")
         reader.click("#select-page")
@@ -221,6 +261,9 @@ class ClusterTest(PageTest):
         self.server.post(FUNCTIONS + "StartCall", requestId="twice", method="talk")
         reader.click("[id^=open-twice]")
         self.assert_acts_once(reader, "#cancel-listed", CancelCall=1)
+        self.call(reader, "talk")
+        reader.click("#call")
+        wait_for("the call", lambda: any(call["requestId"] != "twice" for call in self.calls(state="CALL_STATE_RUNNING")))
 
     def test_follows_and_cancels_a_call_after_a_reload(self):
         reader = self.open("Functions")
@@ -238,7 +281,7 @@ class ClusterTest(PageTest):
         reader.sees("#calls", "newer-9")
         (self.functions / "go").touch()
         reader.sees("#call-log", "^first\nsecond\n$")
-        self.assert_acts_once(reader, "#cancel-call", CancelCall=1)
+        reader.click("#cancel-call")
         reader.sees("#own-call", "^talk: failed: CANCELLED")
         reader.sees("#call-details", "(?s)CANCELLED.*The log has ended")
 
@@ -286,7 +329,7 @@ class ClusterTest(PageTest):
         self.put("unseen", "newer")
         for selector in "[id^=keep-loser-unseen]", "#delete-on-A":
             reader.click(selector)
-            reader.sees("#message", "^Nothing was changed, because . has a newer value of unseen")
+            reader.sees("#message", "^Nothing was changed, because . no longer has the shown value of unseen")
             reader.click("#dismiss")
         self.assertEqual(self.text_of("unseen"), "newer")
 
@@ -391,15 +434,46 @@ class ClusterTest(PageTest):
 
         reader = self.open("Timeline")
         reader.sees("#headline", "^Healthy")
-        reader.page.value("""window.headlines = new Set(), new MutationObserver(() => headlines.add(headline.textContent))
-            .observe(headline, {subtree: true, childList: true, characterData: true})""")
+        headlines = self.record(reader, "[headline.textContent]")
         reader.click("#link-A-B")
         reader.click("#delay")
         wait_for("A to miss the responses of B", lambda: health_of_b() == "HEALTH_UNREACHABLE")
         wait_for("the first delayed response", lambda: health_of_b() != "HEALTH_UNREACHABLE")
-        self.assertNotIn("partition", reader.page.value("[...headlines].join()"))
+        self.assertNotIn("partition", str(headlines()))
         reader.click("#cut")
         reader.sees("#headline", "partition separates A and B")
+
+    def test_slow_nodes_are_not_unavailable(self):
+        reader = self.open("Conflicts")
+        reader.sees("#headline", "^Healthy")
+        headlines = self.record(reader, "[headline.textContent]")
+        reader.hold_requests("*/Status")
+        reader.sees("#headline", "Waiting for the status of A, B and C")
+        # The statuses arrive while the page waits for a verdict that lacks them.
+        reader.page.value("""(original => window.fetch = (...request) => request[0] !== 'verdict' ? original(...request) :
+          new Promise(wake => window.resume = () => wake((window.fetch = original, original(...request)))))(fetch), 0""")
+        reader.until("Boolean(window.resume)")
+        reader.page.value("performance.clearResourceTimings()")
+        reader.release_requests()
+        reader.until("performance.getEntriesByType('resource').filter(({name}) => name.endsWith('/Status')).length >= 3")
+        reader.page.value("resume()")
+        reader.sees("#headline", "^Healthy")
+        self.assertNotIn("Unavailable", str(headlines()))
+
+    def test_heals_a_node_whose_status_is_late(self):
+        reader = self.open("Timeline")
+        reader.click("#lesson-start")
+        reader.sees("#lesson", "step 1")
+        for selector in "#heal-all", "#lesson-leave":
+            reader.perform("pause", "A")
+            reader.sees("#node-A", "paused")
+            reader.hold_requests("*/nodes/A/*/Status")
+            reader.sees("#node-A", "no response")
+            reader.click(selector)
+            reader.until(IS_IDLE)
+            self.assertNotIn("faults", self.a.post(ADMIN + "ListLinkFaults"), selector)
+            reader.release_requests()
+            reader.until("!document.getElementById('heal-all')")
 
     def test_the_diagram_gives_a_merged_map_no_wrong_size(self):
         reader = self.open("Timeline")
@@ -436,7 +510,7 @@ class PairTest(PageTest):
         cls.address = cls.enterClassContext(console("--node", cls.a.address))
 
     def setUp(self):
-        start(*[each for each in (self.witness, self.a) if each.process.poll() is not None])
+        start(*[each for each in (self.witness, self.a, self.b) if each.process.poll() is not None])
         make_primary(self.a, [self.a, self.b])
         wait_until_protected(self.a, self.b)
 
@@ -485,6 +559,16 @@ class PairTest(PageTest):
         reader.click("#key-save")
         reader.sees("#key-report", "Saved")
         self.assertEqual(self.b.call("GET", "saved"), b"new")
+
+    def test_no_view_pretends_to_read_when_all_nodes_are_down(self):
+        reader = self.open("Overview")
+        for node in self.a, self.b:
+            node.kill()
+        reader.sees("#headline", "^Unavailable no node responds")
+        reader.click("#view-Conflicts")
+        reader.sees("#view", "^No node is responding")
+        reader.click("#view-Keys")
+        self.assertNotIn("Counting", reader.sees("#view", "did not respond"))
 
     def test_the_advice_is_that_of_the_health_command(self):
         reader = self.open("Overview")
