@@ -47,6 +47,13 @@ def kind_of(button_id):
     return re.sub(r"^(view|cell|name|open|path|replace|delete-on|keep-winner|keep-loser)-.*", r"\1", button_id)
 
 
+def wait_for_verdicts(reader, count):
+    """Waits until the page has asked for so many further verdicts. Returns all its requests in that time."""
+    first = len(reader.page.requests())
+    wait_for("the verdicts", lambda: sum(url.endswith("/verdict") for url in reader.page.requests()[first:]) >= count)
+    return reader.page.requests()[first:]
+
+
 @contextlib.contextmanager
 def console(*options):
     """Yields the address of the page."""
@@ -429,16 +436,14 @@ class ClusterTest(PageTest):
         self.assertNotIn("expiresAt", self.a.post(KV + "Get", key=key))
 
     def test_a_delay_is_no_partition(self):
-        def health_of_b():
-            return next(peer["health"] for peer in self.a.post(KV + "Status")["peers"] if peer["nodeId"] == "B")
-
         reader = self.open("Timeline")
         reader.sees("#headline", "^Healthy")
         headlines = self.record(reader, "[headline.textContent]")
         reader.click("#link-A-B")
-        reader.click("#delay")
-        wait_for("A to miss the responses of B", lambda: health_of_b() == "HEALTH_UNREACHABLE")
-        wait_for("the first delayed response", lambda: health_of_b() != "HEALTH_UNREACHABLE")
+        # The nodes are silent for one round trip. With a short delay, a slow page could miss that time.
+        self.cluster.run("fault", "delay", "A", "B", "10m")
+        reader.sees("#chosen-part", "A → B: [^.]*silent.*B → A: [^.]*silent")
+        wait_for_verdicts(reader, 3)
         self.assertNotIn("partition", str(headlines()))
         reader.click("#cut")
         reader.sees("#headline", "partition separates A and B")
@@ -540,9 +545,7 @@ class PairTest(PageTest):
             reader.sees("#member-A", "unreachable")
         finally:
             self.a.thaw()
-        first = len(reader.page.requests())
-        wait_for("five refreshes", lambda: sum(url.endswith("/verdict") for url in reader.page.requests()[first:]) >= 5)
-        self.assertIn(f"/nodes/A/{KV}Status", "".join(reader.page.requests()[first:]))
+        self.assertIn(f"/nodes/A/{KV}Status", "".join(wait_for_verdicts(reader, 5)))
         reader.sees("#headline", "^Healthy")
 
     def test_a_save_on_a_dead_primary_names_the_node_and_keeps_the_draft(self):
