@@ -90,6 +90,11 @@ export class FunctionsView {
       Object.assign(call, { state: 'running', isUnobserved: true, text: `Looking up the call of ${this.#method}…` });
   }
 
+  // Why the latest refresh has failed, or ''.
+  get error() {
+    return this.#error;
+  }
+
   reset() {
     this.#filter = {};
     this.#opened = undefined;

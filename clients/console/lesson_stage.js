@@ -29,8 +29,9 @@ export class ClusterStage {
   }
 
   // Returns a sentence if something other than the reader's next click holds up a task.
-  adviceFor() {
-    return this.#missing && `No response from ${this.#missing}. A lesson needs all nodes.`;
+  adviceFor(task) {
+    if (this.#missing) return `No response from ${this.#missing}. A lesson needs all nodes.`;
+    return task?.tab === this.#functions.name && this.#functions.error;
   }
 
   // A task begins, or begins again.
@@ -82,7 +83,7 @@ export class ClusterStage {
     const page = this.#page;
     const command = words.map((word, i) => (i < 3 && /^[ABC]$/.test(word) ? this.idOf(word) : word));
     const [verb, method, ...params] = words;
-    const functions = page.views.find(({ name }) => name === 'Functions');
+    const functions = this.#functions;
     if (verb === 'get') page.run(command);
     else if (verb === 'retry') await functions.retry();
     else if (verb !== 'call' && verb !== 'call-and-lose') await page.backend.run(command);
@@ -92,8 +93,8 @@ export class ClusterStage {
       });
   }
 
-  // Waits until isDone() is true of a current state. Returns false if that takes too long.
-  async reaches(isDone) {
+  // Waits until isDone() is true of a current state. Returns false if that takes too long, or something holds it up.
+  async reaches(isDone, task) {
     const deadline = performance.now() + WAIT_MS;
     do {
       await this.#page.refresh();
@@ -101,7 +102,7 @@ export class ClusterStage {
       await new Promise((wake) => {
         setTimeout(wake, POLL_MS);
       });
-    } while (performance.now() < deadline && !this.#missing);
+    } while (performance.now() < deadline && !this.adviceFor(task));
     return false;
   }
 
@@ -123,6 +124,10 @@ export class ClusterStage {
   // Returns to a checkpoint. Returns false if that is impossible.
   async rewind(checkpoint, lesson) {
     return (await this.reaches(() => true)) && this.checkpoint(lesson) === checkpoint;
+  }
+
+  get #functions() {
+    return this.#page.views.find(({ name }) => name === 'Functions');
   }
 
   // The ids of the nodes that do not respond, as text.

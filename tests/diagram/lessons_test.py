@@ -102,6 +102,18 @@ class LessonsTest(unittest.TestCase):
         student.play(steps, first=2, last=3)
         self.assertIn("has not tested your prediction", student.take(4, steps[3]))
 
+    def test_says_that_a_lesson_lacks_its_function_server(self):
+        self.cluster.server.kill()
+        try:
+            self.student.start("A lost reply")
+            self.student.sees("#lesson", "No function server is responding")
+            self.student.click("#lesson-solve")
+            self.student.sees("#message", "No function server is responding .* Start lamppost-rpc")
+        finally:
+            self.cluster.server.start()
+        self.student.until("!document.getElementById('server-error')")
+        self.student.play([SOLVE], last=1)
+
     def test_a_shopping_cart(self):
         self.go_wrong("A shopping cart", 6, "put A map-cart 1")
         self.student.sees("#cell-A-map-cart", "^1")
