@@ -9,6 +9,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import subprocess
 import threading
 import time
@@ -174,7 +175,8 @@ class LockHolder(Load):
             self.programs.run(*self.words)
             self.grants += 1
         except AssertionError as failure:
-            if "upgrade the nodes" not in str(failure):  # The nodes of 1.1 have no calls for locks.
+            # A node of 1.1 has no calls for locks. The client says so, or a new replica for its primary.
+            if not re.search("UNIMPLEMENTED.*; (check the address, or upgrade the nodes|upgrade it)", str(failure)):
                 raise
         time.sleep(0.3)  # The clients of 1.1 have no place in the queue.
 
