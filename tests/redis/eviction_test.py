@@ -95,20 +95,18 @@ class LimitTest(ServerTest):
         self.assertEqual(increment(), [("1", True), ("2", True)])
         self.assertEqual(client.call("DBSIZE"), 0)
 
-    def test_a_holder_cannot_renew_at_the_limit_and_loses_its_lock(self):
+    def test_a_holder_keeps_its_lock_at_the_limit(self):
         node = self.start_node(LIMIT, "100kB")
         client = self.connect(node)
 
-        def call(method, **fields):
-            return node.post(KV + method, name="job", **fields)
+        def call(method, name="job", **fields):
+            return node.post(KV + method, name=name, **fields)
 
         self.assertTrue(call("AcquireLock", id="first", ttl="1s")["acquired"])
         self.fill(client, "kept:", 10)
-        self.assertEqual(call("RenewLock", id="first")["details"][0]["debug"]["reason"], "MAXMEMORY_REACHED")
-        wait_for("the TTL to pass", lambda: call("GetLock")["holder"]["expiresIn"] == "0s")
-        self.assertEqual(client.call("DEL", "kept:0"), 1)
-        self.assertTrue(call("AcquireLock", id="second")["acquired"])
-        self.assertFalse(call("RenewLock", id="first")["held"])
+        self.assertTrue(call("RenewLock", id="first").get("held"))
+        refusal = call("AcquireLock", name="other job", id="second")
+        self.assertEqual(refusal["details"][0]["debug"]["reason"], "MAXMEMORY_REACHED")
 
     def test_only_visible_keys_count_while_a_host_is_down(self):
         nodes = self.start_pair(SPLIT_BRAIN, LIMIT, "1MiB")

@@ -151,7 +151,7 @@ absl::Status Locks::Renew(Lock* lock, ProposalId id, const LockValue& value) {
     return absl::OkStatus();
   }
   const LockValue& stored = lock->note->value;
-  return Store(lock, id, EncodeLock(value.ttl_ms > stored.ttl_ms ? value : stored), /*request_id=*/"");
+  return Store(lock, id, value.ttl_ms > stored.ttl_ms ? value : stored, /*request_id=*/"");
 }
 
 // The write is marked as a retry, so that it stores its request id even if the caller is not the holder. If a
@@ -216,13 +216,14 @@ bool Locks::IsAvailable(const Lock& lock) const {
 absl::Status Locks::Grant(Lock* lock, ProposalId id, const LockValue& value) {
   std::string request_id = lock->note ? EndOfAcquisition(lock->note->value.acquisition) : "";
   if (replicator_.HasRequest(request_id)) request_id.clear();
-  return Store(lock, id, EncodeLock(value), std::move(request_id));
+  return Store(lock, id, value, std::move(request_id));
 }
 
 // Writes the lock, and tells the caller that it holds it.
-absl::Status Locks::Store(Lock* lock, ProposalId id, Value value, std::string request_id) {
+absl::Status Locks::Store(Lock* lock, ProposalId id, const LockValue& value, std::string request_id) {
   Proposal put;
-  put.operations.emplace_back(lock->name, action::Put{.value = std::move(value)});
+  put.operations.emplace_back(lock->name, action::Put{.value = EncodeLock(value)});
+  put.is_lock_renewal = lock->note && lock->note->value.acquisition == value.acquisition;
   put.request_id = std::move(request_id);
   const absl::StatusOr<WriteResult> result = Write(std::move(put));
   if (!result.ok()) return result.status();

@@ -140,7 +140,7 @@ class Locks {
   absl::Status Read(Lock* lock);
   bool IsAvailable(const Lock& lock) const;
   absl::Status Grant(Lock* lock, ProposalId id, const LockValue& value);
-  absl::Status Store(Lock* lock, ProposalId id, Value value, std::string request_id);
+  absl::Status Store(Lock* lock, ProposalId id, const LockValue& value, std::string request_id);
   absl::StatusOr<WriteResult> Write(Proposal proposal);
 
   // The waiters.

@@ -43,8 +43,9 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
 }
 
 // Whether the proposal is subject to the limit on live data (--redis-maxmemory). As in Redis, a client may
-// still change expiries, run scripts, and consume a stream with a consumer group.
+// still change expiries, renew locks, run scripts, and consume a stream with a consumer group.
 bool AddsLiveData(const Proposal& proposal) {
+  if (proposal.is_lock_renewal) return false;
   return proposal.resolution_request || absl::c_any_of(proposal.operations, [](const Operation& operation) {
            const absl::string_view key = OwnerOf(operation.key);
            if (IsInternalKey(key)) return false;

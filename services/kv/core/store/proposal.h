@@ -61,6 +61,7 @@ struct Proposal {
   bool is_retry = false;
   std::shared_ptr<Pipeline> pipeline = nullptr;  // Null unless the write is part of a Pipeline.
   bool is_rescued = false;                       // The write comes from `lamppost rescue`, not from a client.
+  bool is_lock_renewal = false;                  // It adds no live data, although it is a Put.
   // If set, the proposal has no operations, and RawNode passes this call to its Locks.
   std::shared_ptr<const LockCall> lock_call = nullptr;
 
