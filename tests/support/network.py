@@ -43,6 +43,7 @@ class Proxy(contextlib.AbstractContextManager):
     def __init__(self, ports, wires=None, host="127.0.0.1"):
         self.port = reserve_port()
         self.is_cut = False
+        self.response_delay_s = 0  # In addition to that of the wire.
         self._host, self._ports = host, ports
         self._wires = wires or (Wire(), Wire())
         self._turns = itertools.count()
@@ -109,7 +110,8 @@ class Proxy(contextlib.AbstractContextManager):
             with contextlib.suppress(OSError):
                 while data := await reader.read(CHUNK_BYTES):
                     await self._wait_until_healed()
-                    await chunks.put((await wire.send(len(data)), data))
+                    extra_s = self.response_delay_s if wire is self._wires[1] else 0
+                    await chunks.put((await wire.send(len(data)) + extra_s, data))
             await self._wait_until_healed()
             await chunks.put((0, b""))
 
@@ -153,6 +155,10 @@ class Cable:
 
     def delay(self, one_way_s):
         self.from_a.delay_s = self.from_b.delay_s = one_way_s
+
+    def delay_responses_to_b(self, delay_s):
+        """Delays only the connections that B has opened, so A's own messages overtake its responses."""
+        self.opened_by_b.response_delay_s = delay_s
 
     def limit(self, bits_per_s):
         self.from_a.bits_per_s = self.from_b.bits_per_s = bits_per_s

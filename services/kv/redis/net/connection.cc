@@ -9,6 +9,9 @@
 // | kServing     | the session is over, and all of its replies are written                |
 // | kWritingEnd  | the end mark is written                                                |
 // | kAwaitingEnd | the member's end mark has arrived; all requests before it are dropped  |
+//
+// A tunnel that drains goes through the same stages, and is then closed. The member drops its tunnels when
+// the primary changes, so a handover has to wait for the end mark, which shows that all replies have passed.
 
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
@@ -64,8 +67,8 @@ class Connection final : public Channel, public Session::Transport {
   }
 
   void Drain() override {
-    if (!IsServing()) return Close();
     is_draining_ = true;
+    if (!IsServing()) return;
     session_.Drain();
     Wake();
   }
@@ -150,9 +153,8 @@ class Connection final : public Channel, public Session::Transport {
     if (session_.client().login.IsKnown()) Trust();
     if (session_.phase() == Session::Phase::kFailing && !linger_timer_) LimitLingering();
     if (session_.IsOver()) {
-      if (is_draining_) return Close();
       if (inbound_.stream->is_tunnel() && session_.phase() == Session::Phase::kDraining) return WriteEnd();
-      if (!session_.WantsInput()) return Close();
+      if (is_draining_ || !session_.WantsInput()) return Close();
       // Closing now would fail the client's writes, and it would never read the error.
       OnSocketThread([this](auto done) {
         error_code ignored;
@@ -230,7 +232,7 @@ class Connection final : public Channel, public Session::Transport {
   }
 
   void Leave() {
-    if (!inbound_.stream->IsReusable()) return Close();
+    if (is_draining_ || !inbound_.stream->IsReusable()) return Close();
     is_closed_ = true;
     timer_.cancel();
     linger_timer_.reset();
