@@ -71,12 +71,19 @@ class CommandLineClient:
 class RedisClient:
     """Repeats a command at the next node after a broken connection or LOADING, as Redis clients behind a proxy do.
 
-    Its increments count once only if a stopping node answers every command that it has executed.
+    In a handover of 1.1, the replica can drop the reply to an executed command. So a script skips a repeated increment.
     """
+
+    ONCE = "if redis.call('GETSET', KEYS[1], ARGV[1]) ~= ARGV[1] then redis.call(ARGV[2], KEYS[2], unpack(ARGV, 3)) end"
 
     def __init__(self, nodes):
         self.ports = collections.deque(node.redis_port for node in nodes)
         self.connection = None
+        self.marker = f"latest increment/{nodes[0].id}"
+        self.increments = itertools.count()
+
+    def call_once(self, command, key, *words):
+        self.call("EVAL", self.ONCE, 2, self.marker, key, next(self.increments), command, *words)
 
     def call(self, *words):
         def attempt():
@@ -99,13 +106,13 @@ class RedisClient:
         self.call("DEL", key)
 
     def increment(self, key):
-        self.call("INCR", key)
+        self.call_once("INCR", key)
 
     def put_field(self, key, field, value):
         self.call("HSET", key, field, value)
 
     def increment_field(self, key, field):
-        self.call("HINCRBY", key, field, 1)
+        self.call_once("HINCRBY", key, field, 1)
 
     def close(self):
         if self.connection:
@@ -499,7 +506,7 @@ class NodesTest(MixedVersionsTest):
     def assert_has_acknowledged_writes(self, node):
         with lamppost.Client([node.address], timeout_s=TIMEOUT_S) as client:
             stored = {entry.key: as_text(entry.value) for entry in client.scan()
-                      if not entry.key.startswith(("lock", "lamppost/"))}
+                      if not entry.key.startswith(("lock", "lamppost/", "latest increment/"))}
         expected = acknowledged_by(self.loads_of(Writer))
         expected |= {load.name: str(load.rounds) for load in self.loads_of(Retrier)}
         differences = {key: (expected.get(key), stored.get(key)) for key in expected.keys() | stored.keys()
