@@ -95,7 +95,9 @@ bool IsValidLedgerRecord(const KeyedVersion& entry, const VersionVector& known) 
   return dropped.ok() && *dropped <= kDroppedMax && CheckNodeId(key.substr(kLedgerDroppedPrefix.size())).ok();
 }
 
+// The index also knows an entry whose stored record has become corrupt. The table also knows deleted entries.
 bool Ledger::IsRecorded(const std::string& stored_key) const {
+  if (records_.contains(stored_key)) return true;
   const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(stored_key);
   return held.ok() && held->has_value();
 }
