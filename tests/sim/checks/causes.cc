@@ -32,9 +32,11 @@ void DecisionsHaveCauses::CheckGivingUp(NodeIndex node, NodeIndex other, const C
     Violated(absl::StrCat(decision, " only ", silence_ms, " ms after its answer"));
   const Plan& plan = facts().plan();
   const auto has_struck = [this](const Strike& strike) { return 1000 * strike.at_ms <= facts().now_us(); };
+  // A node may refuse the first greeting, because it does not know the sender yet.
+  const uint64_t exchanges = contact.has_answered ? 1 : 2;
   const bool is_rough =
       plan.RateOf(Rate::kDrop) + plan.RateOf(Rate::kFlip) + plan.RateOf(Rate::kReorder) > 0 ||
-      4 * (plan.latency_max_us + plan.commit_max_us) >= 1000 * Node::kAbsenceMs;
+      4 * exchanges * (plan.latency_max_us + plan.commit_max_us) >= 1000 * Node::kAbsenceMs;
   if (!plan.IsPair() && !is_rough && std::ranges::none_of(plan.strikes, has_struck))
     Violated(decision + ", although no fault has struck");
 }
@@ -47,6 +49,7 @@ void DecisionsHaveCauses::OnAttempted(NodeIndex node, const kv::Output&, uint64_
     if (contact.is_given_up && !was_given_up) CheckGivingUp(node, other, contact);
     if (contact.is_given_up && !facts().MayServeAlone(node))
       Violated(absl::StrCat("node ", NodeId(node), " gives ", NodeId(other), " up without a claim"));
+    contact.has_answered |= contact.arrived_ms != contact.answered_ms;
     contact.answered_ms = contact.arrived_ms;
     if (facts().WasAlwaysMember(node) && facts().WasAlwaysMember(other) && !host.HasMember(other))
       Violated(

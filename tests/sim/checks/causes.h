@@ -31,6 +31,7 @@ class DecisionsHaveCauses : public Check {
   struct Contact {
     uint64_t answered_ms = 0;  // The latest answer of an earlier group, or else the start of the process.
     uint64_t arrived_ms = 0;   // The same, including the present group.
+    bool has_answered = false;
     bool is_given_up = false;
   };
 
