@@ -85,6 +85,21 @@ TEST_F(LedgerTest, RecordsEachLosingWriteOnce) {
   EXPECT_EQ(ledger_.open(), 1u);
 }
 
+TEST_F(LedgerTest, DoesNotRecordALosingWriteAgainIfItsEntryIsCorrupt) {
+  Lose(1);
+  Record();
+  WriteBatch damage;
+  damage.Put(Space::kData, EntryOf(1), "?");
+  ASSERT_TRUE(storage_.Commit(damage, Durability::kSync).ok());
+  Table uncached(&storage_, &state_, /*log_bytes_max=*/0);
+  ASSERT_FALSE(uncached.TimestampOf(EntryOf(1)).ok());
+
+  Ledger ledger(options_, &uncached, &group_);
+  ledger.OnRecordChanged(EntryOf(1), *table_.Find(EntryOf(1)));
+  ledger.AddLoss("x", Written(1000, "won"), Written(1, "lost"));
+  EXPECT_EQ(Collect([&](Ledger::Write write) { ledger.RecordLosses(write); }), Keys());
+}
+
 TEST_F(LedgerTest, IgnoresARetryOfTheSameRequest) {
   Version loser = Written(1, "once");
   Version winner = Written(2, "once");
