@@ -393,18 +393,19 @@ class StopTest(FailoverTest):
     def test_a_handover_waits_until_the_replica_has_passed_on_all_replies(self):
         a, b = self.start_hosts()
 
-        def is_every_increment_answered():
+        def count_unanswered_increments():
             make_primary(a, [a, b])
             a.call("DEL", "counter")
             with Counters([b] * 8) as counters:
                 counters.wait_for_more()
                 make_primary(b, [a, b])
                 counters.wait_for_more()
-            return sorted(counters.numbers) == list(range(1, int(b.call("GET", "counter")) + 1))
+            return int(b.call("GET", "counter")) - len(counters.numbers)
 
         self.cable.delay_responses_to_b(0.1)
-        # On a busy machine, a handover may reach its time limit for the replies.
-        wait_for("a handover that answers every executed command", is_every_increment_answered)
+        counts = [count_unanswered_increments() for _ in range(3)]
+        # On a busy machine, one handover may reach its time limit for the replies.
+        self.assertGreaterEqual(counts.count(0), 2, counts)
 
     def test_a_rolling_restart_hands_over(self):
         nodes = self.start_hosts()
