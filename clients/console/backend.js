@@ -164,11 +164,11 @@ export class Backend {
       case 'set del':
         return write('KvService/UpdateSet', { remove: [text] });
       case 'resolve':
-        if (seen && text === 'loser') await this.#checkSeen(node, seen);
         return write('AdminService/ResolveConflict', {
           [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
           loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups,
           field: words[3]?.slice('field='.length),
+          force: seen && text === 'loser' && (await this.#isLaterValueSeen(node, seen)),
         });
       case 'get':
         return this.#get(node, key);
@@ -251,9 +251,14 @@ export class Backend {
     return this.#post(`servers/${index}/lamppost.rpc.v1.${method}`, request, timeoutMs, withExponents);
   }
 
-  // Returns what the key or element of a conflict holds now; see presentOf.
+  // Returns what the key or element of a conflict holds now; see presentOf. Returns undefined for an element unless the
+  // key is a map or a set, because Explain lists no other elements.
   async readPresent(node, conflict) {
-    return presentOf(conflict, await this.call(node, 'AdminService/Explain', { key: conflict.key, field: conflict.field }));
+    try {
+      return presentOf(conflict, await this.call(node, 'AdminService/Explain', { key: conflict.key, field: conflict.field }));
+    } catch (error) {
+      if (error.reason !== 'WRONG_TYPE') throw error;
+    }
   }
 
   // Returns {text} or {error} for each id of --metrics.
@@ -270,9 +275,12 @@ export class Backend {
     return { ...(await this.#postAtOnce('verdict', reports)), late, hasStatus };
   }
 
-  async #checkSeen(node, { conflict, version }) {
+  // Whether the key has changed since the conflict, to the version that the page has shown. Throws for another version.
+  async #isLaterValueSeen(node, { conflict, version }) {
     const present = await this.readPresent(node, conflict);
-    if (!present.isWinner && !(version && isSameVersion(version, present.version))) throw changeOf(node, conflict.key);
+    if (!present || present.isWinner) return false;
+    if (version && isSameVersion(version, present.version)) return true;
+    throw changeOf(node, conflict.key);
   }
 
   async #readMembers() {

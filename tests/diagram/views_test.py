@@ -326,6 +326,17 @@ class ClusterTest(PageTest):
         reader.click(".later button")
         wait_for("the loser", lambda: self.text_of("seen/changed") == losers["seen/changed"])
 
+    def test_an_element_that_cannot_be_read_does_not_hide_the_later_values_of_other_keys(self):
+        with self.apart(1):
+            for node in self.a, self.b:
+                node.post(KV + "UpdateMap", key="typed/a", put={"f": {"text": node.id}})
+        self.cause_conflicts("typed/b")
+        self.put("typed/a", "no map")
+        self.put("typed/b", "newer")
+        reader = self.open("Conflicts")
+        reader.sees("#ledger", "typed/a.*typed/b.*Changed since to: newer")
+        self.assert_absent(reader, "p.bad")
+
     def test_the_timeline_destroys_no_value_that_it_has_not_shown(self):
         self.cause_conflicts("unseen")
         reader = self.open("Timeline")

@@ -109,7 +109,7 @@ TEST_F(CliConflict, SelectsALostWriteByVersionWhenAKeyHasSeveral) {
   const size_t tab = raw.find('\t');
   const std::string loser = raw.substr(tab + 1, raw.find('\t', tab + 1) - tab - 1);
   const Finished one =
-      RunAt("A", {"conflicts", "resolve", "x", "--keep", "loser", "--loser", loser, "-o", "json"});
+      RunAt("A", {"conflicts", "resolve", "x", "--keep", "loser", "--loser", loser, "--force", "-o", "json"});
   ASSERT_EQ(one.exit_code, 0) << one.err;
   EXPECT_EQ(json::parse(one.out)["resolved"], 1);
   EXPECT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(1));

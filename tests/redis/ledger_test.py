@@ -134,6 +134,31 @@ class LedgerTest(TwoPrimariesTest):
         self.restore("cart", "--field", "tea", "--force")
         self.assertEqual(self.a.call("HGET", "cart", "tea"), b"15")
 
+    def test_replaces_a_selected_element_of_any_type_only_if_it_is_unchanged_or_forced(self):
+        setters = {"hash": ("HSET", "hash", "m", "{}"), "zset": ("ZADD", "zset", "{}", "m"), "list": ("LSET", "list", "0", "{}")}
+        reads = ["HGET hash m", "ZSCORE zset m", "LINDEX list 0"]
+
+        def write(client, value):
+            client.pipeline(*[[word.format(value) for word in command] for command in setters.values()])
+
+        def restore_each(*options):
+            for key, field in ("hash", "m"), ("zset", "m"), ("list", "#0"):
+                yield lambda key=key, field=field: self.restore(key, "--field", field, *options)
+
+        self.a.call("RPUSH", "list", 0)
+        for is_changed in False, True:
+            with self.apart(conflicts=3):
+                write(self.a, 1 + 10 * is_changed)
+                write(self.later(self.b), 2)
+            if is_changed:
+                write(self.a, 3)
+                for restore in restore_each():
+                    self.assertRaisesRegex(AssertionError, "has changed since the conflict", restore)
+                self.assertEqual(self.a.pipeline(*reads), [b"3"] * 3)
+            for restore in restore_each(*["--force"] * is_changed):
+                restore()
+            self.assertEqual(self.a.pipeline(*reads), [b"11" if is_changed else b"1"] * 3)
+
     def test_a_number_in_a_list_selects_only_one_element(self):
         with self.apart(conflicts=2):
             for job in "x", "y":

@@ -48,6 +48,7 @@ kv::ResolutionRequest ResolutionOf(const ClientOperation& planned, kv::Operation
   kv::testing::AskForExpiry({}, /*if_no_expiry=*/false, &operation->action);
   kv::ResolutionRequest request{operation->key, std::nullopt, kv::Resolution::kOtherValue,
                                 kv::testing::ValuePutBy(*operation)};
+  request.is_forced = true;
   if (auto* change = std::get_if<kv::action::ChangeFields>(&operation->action)) {
     change->map.fields.resize(1);
     request.field = change->map.fields.front().name;

@@ -2,12 +2,9 @@
 #include "clients/cli/keys/conflict_commands.h"
 
 #include <algorithm>
-#include <map>
-#include <optional>
 #include <string>
 #include <tuple>
 #include <utility>
-#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
@@ -98,6 +95,7 @@ absl::StatusOr<kv::v1::ResolveConflictRequest> RequestOf(Context* context) {
   request.set_key(arguments.key);
   if (arguments.prefix) request.set_prefix(*arguments.prefix);
   if (context->arguments().field) request.set_field(*context->arguments().field);
+  request.set_force(arguments.is_forced);
   if (arguments.keep == "loser") {
     request.set_keep_loser(true);
   } else if (arguments.keep == "winner") {
@@ -110,46 +108,6 @@ absl::StatusOr<kv::v1::ResolveConflictRequest> RequestOf(Context* context) {
   return request;
 }
 
-// Whether the node would replace the value of this conflict whatever it is now. With a prefix, or for all
-// elements of a key, the node itself spares a value that has changed.
-bool ReplacesAnyValue(const kv::v1::ResolveConflictRequest& request, const kv::v1::Conflict& conflict) {
-  if (request.has_field() && (!conflict.has_field() || conflict.field() != request.field())) return false;
-  if (request.has_loser()) return FromProto(conflict.loser().version()) == FromProto(request.loser());
-  return !conflict.has_field() || request.has_field() || request.has_value();
-}
-
-// Reports an error if the request would destroy a value that no conflict in `open` shows as its winner.
-// Returns the exit code.
-int CheckForLaterValues(Context* context, client::AdminClient* client,
-                        const kv::v1::ResolveConflictRequest& request, const Ledger& open) {
-  std::map<std::optional<std::string>, std::vector<const kv::v1::Conflict*>> by_field;
-  for (const kv::v1::Conflict& conflict : open.conflicts())
-    by_field[conflict.has_field() ? std::optional(conflict.field()) : std::nullopt].push_back(&conflict);
-  for (const auto& [field, conflicts] : by_field) {
-    if (std::ranges::none_of(conflicts, [&](const auto* each) { return ReplacesAnyValue(request, *each); }))
-      continue;
-    kv::v1::ExplainRequest explain;
-    explain.set_key(request.key());
-    if (field) explain.set_field(*field);
-    const auto present = client->Explain(std::move(explain), {context->RemainingMs()});
-    if (!present.ok()) return context->Report(FailureOf(present));
-    context->RestartDeadline();
-    if (std::ranges::any_of(conflicts,
-                            [&](const auto* each) { return StillHasWinner(*each, present.response); }))
-      continue;
-    Failure failure;
-    failure.status =
-        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConditionFailed,
-                  absl::StrCat("nothing was resolved, because ",
-                               field ? absl::StrCat("element ", Printable(*field), " of ") : "", "key ",
-                               Printable(request.key()), " has changed since the conflict"));
-    failure.hint =
-        "see its value with explain, and then use --keep winner to keep it, or --force to replace it";
-    return context->Report(std::move(failure));
-  }
-  return kExitDone;
-}
-
 // Resolves the conflicts of the key or prefix, with several requests if there are too many for one.
 int Resolve(Context* context) {
   const Arguments& all = context->arguments();
@@ -157,21 +115,16 @@ int Resolve(Context* context) {
   auto request = RequestOf(context);
   if (!request.ok()) return context->ReportUsage(request.status().message());
   const auto client = context->MakeAdminClient();
-  const bool is_checked = !arguments.prefix && !request->keep_winner() && !arguments.is_forced;
-  if (is_checked || !arguments.loser.empty()) {
+  if (!arguments.loser.empty()) {
     kv::v1::ListConflictsRequest open;
     open.set_key(arguments.key);
     open.set_open_only(true);
     int exit_code = kExitFailed;
     const auto ledger = ReadLedger(context, client.get(), open, &exit_code);
     if (!ledger) return exit_code;
-    if (!arguments.loser.empty()) {
-      const auto loser = FindLoser(*ledger, arguments.loser);
-      if (!loser.ok()) return context->Report(loser.status());
-      *request->mutable_loser() = *loser;
-    }
-    exit_code = is_checked ? CheckForLaterValues(context, client.get(), *request, *ledger) : kExitDone;
-    if (exit_code != kExitDone) return exit_code;
+    const auto loser = FindLoser(*ledger, arguments.loser);
+    if (!loser.ok()) return context->Report(loser.status());
+    *request->mutable_loser() = *loser;
   }
   client::CallOptions call;
   call.replicas = all.replicas;
@@ -190,6 +143,8 @@ int Resolve(Context* context) {
       Failure failure = FailureOf(result);
       failure.details["resolved"] = resolved;
       if (resolved > 0) failure.hint = absl::StrCat(resolved, " conflicts were resolved before this error");
+      if (resolved == 0 && ErrorReason(result.status) == reasons::kConditionFailed)
+        failure.hint = "read its value, and then use --keep winner to keep it, or --force to replace it";
       return context->Report(std::move(failure));
     }
     context->RestartDeadline();
@@ -327,27 +282,6 @@ int RunConflicts(Context* context) {
       return Resolve(context);
   }
   return kExitUsage;
-}
-
-bool StillHasWinner(const Conflict& conflict, const kv::v1::ExplainResponse& present) {
-  const DetailedVersion& winner = conflict.winner();
-  if (!conflict.has_field()) {
-    const DetailedVersion& current = present.current();
-    if (FromProto(current.version()) == FromProto(winner.version())) return true;
-    if (present.expired() || !current.has_value()) return !winner.has_value();
-    // A merge gives the same value a new version. But the size of a collection does not identify its
-    // elements.
-    const kv::v1::Value& value = current.value();
-    return (value.has_text() || value.has_data()) &&
-           value.SerializeAsString() == winner.value().SerializeAsString();
-  }
-  bool has_value = false;
-  for (const kv::v1::FieldWrite& write : present.field_writes()) {
-    if (present.expired() || write.removed() || write.hidden()) continue;
-    if (FromProto(winner.version()) < FromProto(write.version())) return false;
-    has_value = true;
-  }
-  return has_value == winner.has_value();
 }
 
 std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour colour) {

@@ -1,4 +1,4 @@
-// Formats the output of the conflicts and explain commands as a table or raw, and judges conflicts. Pure.
+// Formats the output of the conflicts and explain commands as a table or raw. Pure.
 #ifndef LAMPPOST_CLIENTS_CLI_KEYS_CONFLICT_COMMANDS_H_
 #define LAMPPOST_CLIENTS_CLI_KEYS_CONFLICT_COMMANDS_H_
 
@@ -16,10 +16,6 @@ std::string FormatConflicts(const kv::v1::ListConflictsResponse& ledger, OutputF
 std::string DescribeConflicts(const kv::v1::ListConflictsResponse& ledger, Colour colour);
 // Formats a conflict on one line, also as JSON.
 std::string FormatConflict(const kv::v1::Conflict& conflict, OutputFormat format, Colour colour);
-
-// Whether the key or element of the conflict still has the winner's value. `present` is the response of
-// Explain for the conflict's key and field. presentOf in clients/console/state.js has the same rules.
-bool StillHasWinner(const kv::v1::Conflict& conflict, const kv::v1::ExplainResponse& present);
 
 std::string FormatResolved(const kv::v1::ResolveConflictResponse& response, OutputFormat format);
 

@@ -41,36 +41,6 @@ kv::v1::Conflict ExampleConflict() {
   return conflict;
 }
 
-TEST(StillHasWinnerTest, ComparesAWholeKeyByVersionOrValue) {
-  kv::v1::Conflict conflict = ExampleConflict();
-  kv::v1::ExplainResponse present;
-  EXPECT_TRUE(StillHasWinner(conflict, present)) << "the tombstone has been garbage-collected";
-  SetVersion(30, "A", present.mutable_current());
-  present.mutable_current()->mutable_value()->set_text("later");
-  EXPECT_FALSE(StillHasWinner(conflict, present));
-  conflict.mutable_winner()->mutable_value()->set_text("later");
-  EXPECT_TRUE(StillHasWinner(conflict, present));
-  conflict.mutable_winner()->mutable_value()->mutable_collection()->set_size(1);
-  *present.mutable_current()->mutable_value() = conflict.winner().value();
-  EXPECT_FALSE(StillHasWinner(conflict, present));
-  SetVersion(26, "A", present.mutable_current());
-  EXPECT_TRUE(StillHasWinner(conflict, present));
-}
-
-TEST(StillHasWinnerTest, ComparesAnElementByItsWrites) {
-  kv::v1::Conflict conflict = ExampleConflict();
-  conflict.set_field("a");
-  kv::v1::ExplainResponse present;
-  EXPECT_TRUE(StillHasWinner(conflict, present));
-  conflict.mutable_winner()->mutable_value()->set_text("1");
-  EXPECT_FALSE(StillHasWinner(conflict, present)) << "the element has been removed";
-  kv::v1::FieldWrite* const write = present.add_field_writes();
-  *write->mutable_version() = conflict.winner().version();
-  EXPECT_TRUE(StillHasWinner(conflict, present));
-  write->mutable_version()->set_counter(30);
-  EXPECT_FALSE(StillHasWinner(conflict, present));
-}
-
 TEST(ConflictFormatTest, FormatsConflictsAsATable) {
   EXPECT_EQ(FormatConflicts(LedgerOf({ExampleConflict()}, 2), OutputFormat::kTable, Colour::kOff),
             "KEY  LOSER   VALUE    LOST TO  VALUE      BY       RESOLVED\n"

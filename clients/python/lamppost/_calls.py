@@ -382,18 +382,21 @@ class Calls:
         keep: str = "winner",
         session: Session | None = None,
         field: str | None = None,
+        force: bool = False,
     ) -> int:
         """Resolves the open conflicts of a key, or of all keys with a prefix, and returns how many it resolved.
 
         keep: "winner" keeps the current values, and "loser" writes the losing values again.
         field: selects one element, as in Conflict.
+        force: lets the loser replace a value of `key` that has changed since the conflict. Without it, the call then
+            raises ConditionFailed. With `prefix`, and among the elements of a key, such conflicts stay open.
 
         If a response was lost, the call still resolves the conflicts, and then raises ResultUnavailable, because their
         number is unknown.
         """
         if keep not in ("winner", "loser"):
             raise ValueError(f'keep must be "winner" or "loser", not {keep!r}')
-        request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, field=field)
+        request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, field=field, force=force)
         setattr(request, f"keep_{keep}", True)
         resolved, is_replayed = 0, False
         while True:

@@ -192,7 +192,11 @@ class ClusterTest(ServerTest):
         self.assertEqual({conflict.winner.value, conflict.loser.value}, {"a", "b"})
         self.assertEqual(client.resolve(prefix="user/"), 150)
         self.assertEqual(client.get("user/0"), conflict.winner.value)
-        self.assertEqual(client.resolve("flag", keep="loser"), 1)
+        client.put("flag", "later")
+        with self.assertRaises(lamppost.ConditionFailed):
+            client.resolve("flag", keep="loser")
+        self.assertEqual(client.get("flag"), "later")
+        self.assertEqual(client.resolve("flag", keep="loser", force=True), 1)
         self.assertEqual(client.get("flag"), conflict.loser.value)
         self.assertEqual(client.resolve(prefix=""), 0)
 

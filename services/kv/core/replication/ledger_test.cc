@@ -60,9 +60,9 @@ class LedgerTest : public ::testing::Test {
     if (record == nullptr) return absl::NotFoundError("the ledger has no such entry");
     return ReadConflict(EntryOf(loser), *record);
   }
-  absl::StatusOr<PlannedResolution> Resolve(Resolution keep) {
+  absl::StatusOr<PlannedResolution> Resolve(Resolution keep, bool is_forced = false) {
     Proposal request;
-    request.resolution_request = ResolutionRequest{"x", std::nullopt, keep};
+    request.resolution_request = {.key = "x", .loser = std::nullopt, .keep = keep, .is_forced = is_forced};
     return PlanResolution(request, ledger_, &table_, VersionVector(), group_.unix_ms);
   }
 
@@ -164,8 +164,20 @@ TEST_F(LedgerTest, SumsTheEntriesDroppedByAllNodes) {
   EXPECT_EQ(ledger_.dropped(), 9u);
 }
 
+TEST_F(LedgerTest, ResolutionReplacesALaterValueOnlyIfItIsForced) {
+  Lose(1);
+  Record();
+  ASSERT_TRUE(table_.Apply("x", Written(1001, "later"), Arrival()).ok());
+  for (const Resolution keep : {Resolution::kLoserKept, Resolution::kOtherValue}) {
+    EXPECT_EQ(ErrorReason(Resolve(keep).status()), "CONDITION_FAILED");
+    EXPECT_TRUE(Resolve(keep, /*is_forced=*/true).ok());
+  }
+  EXPECT_TRUE(Resolve(Resolution::kWinnerKept).ok());
+}
+
 TEST_F(LedgerTest, ResolutionWritesTheKeyAndItsLedgerEntries) {
   EXPECT_EQ(ErrorReason(Resolve(Resolution::kLoserKept).status()), "CONFLICT_UNKNOWN");
+  ASSERT_TRUE(table_.Apply("x", Written(1000, "won"), Arrival()).ok());
   Lose(1);
   Record();
   const auto plan = Resolve(Resolution::kLoserKept);

@@ -128,6 +128,15 @@ void WriteOtherValue(const Conflict& conflict, const std::optional<Value>& value
   WriteValue(conflict, value, /*expires_unix_ms=*/0, transaction);
 }
 
+absl::Status HasChanged(const Conflict& conflict) {
+  const std::string element =
+      conflict.field ? absl::StrCat("element ", Printable(LabelOf(conflict)), " of ") : "";
+  return WithMetadata(MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConditionFailed,
+                                absl::StrCat("nothing was resolved, because ", element, "key ",
+                                             Printable(conflict.key), " has changed since the conflict")),
+                      "key", conflict.key);
+}
+
 // Collects the open entries that a request selects, up to the limit of one event, and writes their values.
 class Resolver {
  public:
@@ -181,14 +190,19 @@ class Resolver {
     return absl::OkStatus();
   }
 
-  // Whether the loser may overwrite the current value. A client that has named the key or element may
-  // overwrite any value. A client that has selected a prefix, or all elements of a key, has not seen each
-  // current value, so the loser may overwrite only the conflict's winner. If a request for one key finds that
-  // key with another type, this function returns true so that WriteValue reports the error.
+  // Whether the request has selected this key or element, rather than a prefix or all elements of a key.
+  bool IsNamed(const Conflict& conflict) const {
+    return !request_.is_prefix &&
+           (!conflict.field || request_.field || request_.loser || request_.keep == Resolution::kOtherValue);
+  }
+
+  // Whether the request may overwrite the current value: only the conflict's winner, unless it names the key
+  // or element and is forced. If a request for one key finds that key with another type than its element
+  // needs, this function returns true so that WriteValue reports the error.
   bool MayReplace(const std::vector<Conflict>& place) {
     const Conflict& first = place.front();
-    const bool is_named = !first.field || request_.field || request_.loser;
-    if (!request_.is_prefix && (is_named || transaction_.KindOf(first.key) != first.kind)) return true;
+    if (request_.is_forced && IsNamed(first)) return true;
+    if (!request_.is_prefix && first.field && transaction_.KindOf(first.key) != first.kind) return true;
     return absl::c_any_of(place,
                           [&](const Conflict& each) { return HasWinner(each, table_, &transaction_); });
   }
@@ -200,16 +214,18 @@ class Resolver {
     const size_t bytes = std::exchange(place_bytes_, 0);
     if (place.empty()) return;
     Resolution resolution = request_.keep;
-    if (resolution == Resolution::kOtherValue) WriteOtherValue(place.front(), request_.value, &transaction_);
+    std::optional<Version> loser;
     if (resolution == Resolution::kLoserKept) {
-      const std::optional<Version> loser = MergeLosers(place, transaction_.now_unix_ms());
-      if (loser && !MayReplace(place)) {
-        spared_ += place.size();
-        return;
-      }
-      if (loser) WriteValue(place.front(), loser->value, loser->expires_unix_ms, &transaction_);
+      loser = MergeLosers(place, transaction_.now_unix_ms());
       if (!loser) resolution = Resolution::kWinnerKept;
     }
+    if (resolution != Resolution::kWinnerKept && !MayReplace(place)) {
+      if (IsNamed(place.front())) transaction_.Fail(HasChanged(place.front()));
+      spared_ += place.size();
+      return;
+    }
+    if (resolution == Resolution::kOtherValue) WriteOtherValue(place.front(), request_.value, &transaction_);
+    if (loser) WriteValue(place.front(), loser->value, loser->expires_unix_ms, &transaction_);
     for (Conflict& conflict : place) resolved_.emplace_back(std::move(conflict)).resolution = resolution;
     resolved_bytes_ += bytes;
   }
@@ -229,13 +245,14 @@ class Resolver {
 absl::Status NothingToResolve(const ResolutionRequest& request, size_t spared) {
   const std::string scope = absl::StrCat(request.is_prefix ? "with the prefix " : "of key ",
                                          Printable(request.key.substr(0, kKeyBytesMax)));
-  return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
-                   spared == 0 ? absl::StrCat("the ledger has no open conflict ", scope,
-                                              request.field ? " for this element" : "",
-                                              request.loser ? " with this loser" : "")
-                               : absl::StrCat(spared, spared == 1 ? " conflict stays" : " conflicts stay",
-                                              " open, because the value or its type has changed since; to "
-                                              "replace it anyway, name the key and the field or loser"));
+  return MakeError(
+      absl::StatusCode::kNotFound, reasons::kConflictUnknown,
+      spared == 0
+          ? absl::StrCat("the ledger has no open conflict ", scope, request.field ? " for this element" : "",
+                         request.loser ? " with this loser" : "")
+          : absl::StrCat(spared, spared == 1 ? " conflict stays" : " conflicts stay",
+                         " open, because the value or its type has changed since; to "
+                         "replace it anyway, name the key and the field or loser, and use force"));
 }
 
 }  // namespace

@@ -231,7 +231,7 @@ absl::StatusOr<uint64_t> DecodeLedgerDropped(absl::string_view bytes) {
 std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request) {
   std::string out;
   out.push_back(static_cast<char>(resolution_request.keep));
-  out.push_back(resolution_request.is_prefix ? 1 : 0);
+  out.push_back((resolution_request.is_prefix ? 1 : 0) | (resolution_request.is_forced ? 2 : 0));
   PutString(resolution_request.key, &out);
   PutString(resolution_request.loser ? ConflictKey(*resolution_request.loser, resolution_request.key) : "",
             &out);

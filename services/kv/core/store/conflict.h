@@ -70,6 +70,7 @@ struct ResolutionRequest {
   std::optional<Value> value = {};            // For kOtherValue. Unset: delete the key.
   bool is_prefix = false;  // Concerns all keys that begin with `key`; `loser`, `value` and `field` are unset.
   std::optional<std::string> field = {};  // Only the entries whose LabelOf equals this.
+  bool is_forced = false;  // Replaces a named key or element even if it has changed since the conflict.
 };
 
 // Encodes the request for the fingerprint of its request id. Distinct requests have distinct encodings.

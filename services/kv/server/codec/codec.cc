@@ -446,6 +446,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   resolution_request.key = request.has_prefix() ? request.prefix() : request.key();
   if (request.has_loser()) resolution_request.loser = FromProto(request.loser());
   if (request.has_field()) resolution_request.field = request.field();
+  resolution_request.is_forced = request.force();
   if (request.has_value()) {
     absl::StatusOr<Value> value = FromProto(request.value());
     if (!value.ok()) return value.status();

@@ -200,9 +200,10 @@ class ListConflictsResponse(_message.Message):
     def __init__(self, clock: _Optional[_Union[_clock_pb2.Timestamp, _Mapping[str, object]]] = ..., conflicts: _Optional[_Iterable[_Union[Conflict, _Mapping[str, object]]]] = ..., next_page_token: _Optional[str] = ..., dropped: _Optional[int] = ...) -> None: ...
 
 class ResolveConflictRequest(_message.Message):
-    __slots__ = ["clock", "field", "keep_loser", "keep_winner", "key", "loser", "prefix", "replicas", "request_id", "session", "value"]
+    __slots__ = ["clock", "field", "force", "keep_loser", "keep_winner", "key", "loser", "prefix", "replicas", "request_id", "session", "value"]
     CLOCK_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     KEEP_LOSER_FIELD_NUMBER: _ClassVar[int]
     KEEP_WINNER_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -214,6 +215,7 @@ class ResolveConflictRequest(_message.Message):
     VALUE_FIELD_NUMBER: _ClassVar[int]
     clock: _clock_pb2.Timestamp
     field: str
+    force: bool
     keep_loser: bool
     keep_winner: bool
     key: str
@@ -223,7 +225,7 @@ class ResolveConflictRequest(_message.Message):
     request_id: str
     session: _types_pb2.Session
     value: _types_pb2.Value
-    def __init__(self, clock: _Optional[_Union[_clock_pb2.Timestamp, _Mapping[str, object]]] = ..., key: _Optional[str] = ..., loser: _Optional[_Union[_clock_pb2.Timestamp, _Mapping[str, object]]] = ..., keep_loser: bool = ..., keep_winner: bool = ..., value: _Optional[_Union[_types_pb2.Value, _Mapping[str, object]]] = ..., request_id: _Optional[str] = ..., replicas: _Optional[int] = ..., session: _Optional[_Union[_types_pb2.Session, _Mapping[str, object]]] = ..., prefix: _Optional[str] = ..., field: _Optional[str] = ...) -> None: ...
+    def __init__(self, clock: _Optional[_Union[_clock_pb2.Timestamp, _Mapping[str, object]]] = ..., key: _Optional[str] = ..., loser: _Optional[_Union[_clock_pb2.Timestamp, _Mapping[str, object]]] = ..., keep_loser: bool = ..., keep_winner: bool = ..., value: _Optional[_Union[_types_pb2.Value, _Mapping[str, object]]] = ..., request_id: _Optional[str] = ..., replicas: _Optional[int] = ..., session: _Optional[_Union[_types_pb2.Session, _Mapping[str, object]]] = ..., prefix: _Optional[str] = ..., field: _Optional[str] = ..., force: bool = ...) -> None: ...
 
 class ResolveConflictResponse(_message.Message):
     __slots__ = ["clock", "has_more", "replayed", "replicas", "resolved", "session", "version"]
