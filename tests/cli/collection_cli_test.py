@@ -5,7 +5,7 @@ import subprocess
 
 from tests.support.contents import LARGE, contents, differing_keys, fill
 from tests.support.nodes import PROGRAMS, wait_for
-from tests.support.servers import RedisNode, ServerTest, cut_apart, heal, make_primary
+from tests.support.servers import SPLIT_BRAIN, RedisNode, ServerTest, cut_apart, heal, make_primary
 
 
 class CopyTest(ServerTest):
@@ -97,7 +97,7 @@ class CopyTest(ServerTest):
         self.assertEqual([subscriber.read()[-1] for _ in range(4)], [b"rpush", b"lpop", b"del", b"set"])
 
     def test_large_events_and_conflicts_reach_peers_and_clients(self):
-        a, b = nodes = self.start_pair()
+        a, b = nodes = self.start_pair(SPLIT_BRAIN)
         cut_apart(a, b)
         a.call("SET", "batch:first", "x" * 60_000)
         a.call("MSET", *(word for i in range(4) for word in (f"batch:{i}", "x" * ((2 << 20) - 100))))
@@ -112,7 +112,7 @@ class RescueTest(ServerTest):
     """A's store has writes that B lacks. Each test then rescues that store at B."""
 
     def setUp(self):
-        self.a, self.b = self.start_pair("--tombstone-retention", "1s")
+        self.a, self.b = self.start_pair(SPLIT_BRAIN, "--tombstone-retention", "1s")
         make_primary(self.a, [self.a, self.b])
         self.at_a = self.connect(self.a)
         self.at_a.pipeline("HSET hash old 1 removed 1", "RPUSH list old", "ZADD zset 1 old", "XADD stream 1-0 old 1")

@@ -99,7 +99,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"listing-ignores-deletions", {"watch"}},
       {"mark-keeps-expired", {"watch"}, kWitness},
       {"parts-unwatched", {"watch"}, kPair, "force_during_a_catch_up.plan"},
-      {"watch-resumes-early", {"watch"}, 4459},
+      {"watch-resumes-early", {"watch"}, 7315},
       {"session-not-awaited", {"I8", "I9"}},
       {"session-not-in-context", {"I17"}},
       {"replicas-not-durable", {"replicas"}},

@@ -12,7 +12,7 @@ from programs import ApplicationTest
 from queue_faults_test import BullMq, Jobs
 from tests.support.nodes import wait_for
 from tests.support.resp import is_refusal
-from tests.support.servers import wait_until_protected
+from tests.support.servers import SPLIT_BRAIN, wait_until_protected
 from tests.support.three_hosts import three_hosts
 
 LONG_CUT_S = 12  # Clients at the node that may not serve have to connect several times.
@@ -31,8 +31,8 @@ print(redis.Redis.from_url(os.environ["REDIS_URL"], retry=redis.retry.Retry(Back
 class ClientsTest(BullMq, Jobs, ApplicationTest):
     requeue_s = "2"
 
-    def start_hosts(self, **settings):
-        *self.nodes, self.witness, self.router = self.enterContext(three_hosts(**settings))
+    def start_hosts(self, *options, **settings):
+        *self.nodes, self.witness, self.router = self.enterContext(three_hosts(*options, **settings))
 
     def wait_for_serving_nodes(self):
         """Waits until each node serves or refuses its clients. Returns those that serve."""
@@ -107,7 +107,7 @@ class LongTest(ClientsTest):
         self.check_cuts(10)
 
     def test_without_the_witness_ids_are_given_twice(self):
-        self.start_hosts(has_witness=False)
+        self.start_hosts(SPLIT_BRAIN, has_witness=False)
         self.assertTrue(self.run_jobs_through_cuts(1))
 
     def test_redis_py_retries_until_its_node_serves_again(self):
