@@ -3,6 +3,8 @@
 #include <google/protobuf/io/coded_stream.h>
 #include <grpcpp/support/proto_buffer_reader.h>
 
+#include <algorithm>
+#include <array>
 #include <cstdint>
 
 #include "absl/strings/str_cat.h"
@@ -18,23 +20,28 @@ using google::protobuf::Descriptor;
 using google::protobuf::FieldDescriptor;
 using google::protobuf::io::CodedInputStream;
 
+// Looks the types up only once, because descriptor() costs more than reading a field.
+template <typename... Messages>
+bool IsOneOf(const Descriptor* type) {
+  static const std::array kTypes = {Messages::descriptor()...};
+  return std::ranges::contains(kTypes, type);
+}
+
 // Whether the lists of this message consist of the names that kNamesMax limits.
 bool ListsNames(const Descriptor* type) {
-  return type == v1::UpdateMapRequest::descriptor() || type == v1::UpdateSetRequest::descriptor() ||
-         type == v1::UpdateMapOperation::descriptor() || type == v1::UpdateSetOperation::descriptor() ||
-         type == v1::Elements::descriptor();
+  return IsOneOf<v1::UpdateMapRequest, v1::UpdateSetRequest, v1::UpdateMapOperation, v1::UpdateSetOperation,
+                 v1::Elements>(type);
 }
 
 // Whether this message is the whole map or set of a Put.
 bool ListsElements(const Descriptor* type) {
-  return type == v1::MapValue::descriptor() || type == v1::SetValue::descriptor();
+  return IsOneOf<v1::MapValue, v1::SetValue>(type);
 }
 
 // Whether this message can contain such lists. No entry of a map is read, so the depth is limited.
 bool LeadsToLists(const Descriptor* type) {
-  return ListsNames(type) || ListsElements(type) || type == v1::WriteOperation::descriptor() ||
-         type == v1::LoadOperation::descriptor() || type == v1::PutOperation::descriptor() ||
-         type == v1::Value::descriptor();
+  return ListsNames(type) || ListsElements(type) ||
+         IsOneOf<v1::WriteOperation, v1::LoadOperation, v1::PutOperation, v1::Value>(type);
 }
 
 // Reads protobuf's wire format: https://protobuf.dev/programming-guides/encoding/
@@ -86,7 +93,7 @@ class EntryCounter {
     int bytes = 0;
     if (!in_.ReadVarintSizeAsInt(&bytes)) return false;
     if (field == nullptr) return in_.Skip(bytes);
-    if (field->message_type() == v1::WriteOperation::descriptor()) ++operations_;
+    if (IsOneOf<v1::WriteOperation>(field->message_type())) ++operations_;
     if (field->is_repeated() && ListsNames(field->containing_type())) ++names_;
     if (ListsElements(field->containing_type())) ++elements_;
     if (!LeadsToLists(field->message_type())) return in_.Skip(bytes);
