@@ -159,6 +159,16 @@ class LedgerTest(TwoPrimariesTest):
                 restore()
             self.assertEqual(self.a.pipeline(*reads), [b"11" if is_changed else b"1"] * 3)
 
+    def test_a_selected_element_undoes_a_later_deletion_of_its_key_only_if_it_is_forced(self):
+        with self.apart(conflicts=1):
+            self.a.call("HSET", "cart", "tea", 1)
+            self.later(self.b).call("HSET", "cart", "tea", 2)
+        self.a.call("DEL", "cart")
+        with self.assertRaisesRegex(AssertionError, "has changed since the conflict"):
+            self.restore("cart", "--field", "tea")
+        self.restore("cart", "--field", "tea", "--force")
+        self.assertEqual(self.a.call("HGET", "cart", "tea"), b"1")
+
     def test_a_number_in_a_list_selects_only_one_element(self):
         with self.apart(conflicts=2):
             for job in "x", "y":

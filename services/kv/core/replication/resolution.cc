@@ -198,11 +198,15 @@ class Resolver {
 
   // Whether the request may overwrite the current value: only the conflict's winner, unless it names the key
   // or element and is forced. If a request for one key finds that key with another type than its element
-  // needs, this function returns true so that WriteValue reports the error.
+  // needs, this function returns true so that WriteValue reports the error. A request for all elements may
+  // also create the key again.
   bool MayReplace(const std::vector<Conflict>& place) {
     const Conflict& first = place.front();
     if (request_.is_forced && IsNamed(first)) return true;
-    if (!request_.is_prefix && first.field && transaction_.KindOf(first.key) != first.kind) return true;
+    if (!request_.is_prefix && first.field) {
+      const std::optional<Value::Kind> kind = transaction_.KindOf(first.key);
+      if (kind ? kind != first.kind : !IsNamed(first)) return true;
+    }
     return absl::c_any_of(place,
                           [&](const Conflict& each) { return HasWinner(each, table_, &transaction_); });
   }
