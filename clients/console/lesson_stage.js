@@ -10,6 +10,9 @@ const RESET_ROUNDS_MAX = 4;
 // A node that is merely slow is not missing.
 const isMissing = ({ error, isLate }) => Boolean(error) && !isLate;
 
+// If a lesson paused such a node, the page would say that its peer is missing writes.
+const hasUnconfirmedWrites = ({ status }) => status.peers?.some(({ lagKeys }) => lagKeys > 0);
+
 export class ClusterStage {
   #page;
 
@@ -45,7 +48,10 @@ export class ClusterStage {
   async prepare({ keys }) {
     const page = this.#page;
     const isSettled = ({ state } = page) =>
-      agree(state) && !hasFaults(state) && new Set(state.nodes.map(({ status }) => status.ledgerOpen ?? 0)).size === 1;
+      agree(state) &&
+      !hasFaults(state) &&
+      !state.nodes.some(hasUnconfirmedWrites) &&
+      new Set(state.nodes.map(({ status }) => status.ledgerOpen ?? 0)).size === 1;
     await this.leave();
     // Healing can deliver further writes, and reveal further conflicts.
     for (let round = 0; round < RESET_ROUNDS_MAX && (await this.reaches(isSettled)); ++round) {
