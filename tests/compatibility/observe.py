@@ -227,6 +227,8 @@ def tour_cluster(observer):
         b.stop()
         run(a, "health", case="not safe")
         run(a, "put", "unstable", "1")
+        run(a, "status", case="absent member")
+        run(a, "status", "--all", case="absent member of all")
         observer.add_metrics(a, "a cluster")
         run(b, "health", "--timeout", "200ms", case="not served")
         run(a, "rescue", b.data)
