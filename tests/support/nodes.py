@@ -36,6 +36,8 @@ def reserve_port():
         with contextlib.suppress(OSError), claim, socket.socket() as probe:
             claim.bind(f"\0lamppost-test-port-{port}")
             probe.bind(("127.0.0.1", port))
+            # A process that another thread is starting keeps a copy of the probe for a moment.
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             claim.detach()  # The claim lasts until this process ends.
             return port
     raise OSError("found no free port")
