@@ -194,10 +194,10 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
       ->type_name("POLICY");
   AddSizeOption(app, "--cache-bytes", &flags->cache_bytes, {kCacheBytesMin, uint64_t{1} << 40},
                 "Keep this much data in memory, at least 2MiB, half as records and half as blocks of files; "
-                "if not given, an eighth of --memory-bytes-max");
+                "if not given, an eighth of --memory-bytes-max beyond 64MiB");
   AddSizeOption(app, "--memtable-bytes", &flags->memtable_bytes, {uint64_t{1} << 20, uint64_t{1} << 33},
                 "Use this much memory for each of the two write buffers; if not given, a sixteenth of "
-                "--memory-bytes-max, at most 64MiB");
+                "--memory-bytes-max beyond 64MiB, but at most 64MiB");
 }
 
 void Declare(CLI::App* app, Flags* flags) {
@@ -350,16 +350,16 @@ absl::StatusOr<uint64_t> ParseMs(absl::string_view flag, const std::string& text
   return MillisecondsOf(flag, text, least, kDurationMax);
 }
 
-// The caches get up to a quarter of the memory. The rest is for the program itself, for the copies of a write
-// on its way to the disk and to the peers, and for connections.
+// The caches get up to a quarter of the memory that the program itself leaves. The rest is for the copies of
+// a write on its way to the disk and to the peers, and for connections.
 absl::Status DivideMemory(const Flags& flags, Settings* settings) {
-  const auto share = [&](uint64_t parts) {
-    return std::clamp(settings->memory_bytes_max / parts, uint64_t{1} << 20, uint64_t{64} << 20);
-  };
+  constexpr uint64_t kProgramBytes = uint64_t{64} << 20;  // An empty node has 52 MiB, most of it code.
+  const auto clamp = [](uint64_t bytes) { return std::clamp(bytes, uint64_t{1} << 20, uint64_t{64} << 20); };
+  const uint64_t left_bytes = std::max(settings->memory_bytes_max, kProgramBytes) - kProgramBytes;
   settings->cache_bytes =
-      flags.cache_bytes > 0 ? flags.cache_bytes : std::max(kCacheBytesMin, settings->memory_bytes_max / 8);
-  settings->memtable_bytes = flags.memtable_bytes > 0 ? flags.memtable_bytes : share(16);
-  settings->queued_bytes_max = share(32);
+      flags.cache_bytes > 0 ? flags.cache_bytes : std::max(kCacheBytesMin, left_bytes / 8);
+  settings->memtable_bytes = flags.memtable_bytes > 0 ? flags.memtable_bytes : clamp(left_bytes / 16);
+  settings->queued_bytes_max = clamp(settings->memory_bytes_max / 32);
   const uint64_t cache_bytes = settings->cache_bytes + 2 * settings->memtable_bytes;
   if (cache_bytes <= settings->memory_bytes_max / 4 * 3) return absl::OkStatus();
   return UsageError(absl::StrCat("--cache-bytes and two times --memtable-bytes need ", cache_bytes >> 20,

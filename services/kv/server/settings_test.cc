@@ -35,13 +35,13 @@ std::string UsageErrorText(std::vector<const char*> arguments) {
 
 TEST(SettingsTest, SizesTheCachesByTheMemoryLimit) {
   const Settings small = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "128MiB"});
-  EXPECT_EQ(small.cache_bytes + 2 * small.memtable_bytes, uint64_t{32} << 20);
+  EXPECT_EQ(small.cache_bytes + 2 * small.memtable_bytes, uint64_t{16} << 20);
   const Settings large = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "100000000000"});
-  EXPECT_EQ(large.cache_bytes, 12'500'000'000u);
+  EXPECT_EQ(large.cache_bytes, 12'500'000'000u - (8 << 20));
   EXPECT_EQ(large.memtable_bytes, uint64_t{64} << 20);
   const std::string error = UsageErrorText(
       {"--id", "A", "--port", "1", "--memory-bytes-max", "134217728", "--memtable-bytes", "67108864"});
-  EXPECT_NE(error.find("need 144 MiB"), std::string::npos) << error;
+  EXPECT_NE(error.find("need 136 MiB"), std::string::npos) << error;
 }
 
 TEST(SettingsTest, TheRedisPortRaisesTheDefaultSizeOfAValue) {
