@@ -4,6 +4,7 @@
 
 #include <pthread.h>
 
+#include <cstdlib>
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -97,7 +98,8 @@ TEST_F(SandboxTest, ManyOrDeepValuesFitOnTheStack) {
   EXPECT_EQ(Eval("return #cmsgpack.pack(unpack({}, 1, 7900))"), ":7900\r\n");
   ExpectError("cmsgpack.unpack(('\\1'):rep(1e5))", "Too many");
   ExpectError("cmsgpack.unpack(('\\145'):rep(1e5))", "too deep");
-  ExpectError("cjson.decode(('['):rep(1e5))", "too many nested");
+  // AddressSanitizer enlarges the frames, so the sandbox's limit of the stack can apply first.
+  ExpectError("cjson.decode(('['):rep(1e5))", std::getenv("ASAN_OPTIONS") ? "nest" : "too many nested");
   ExpectError("local t = {} t.t = t cjson.encode(t)", "excessive nesting");
   ExpectError("local t = {} t[1] = t return t", "stack limit");
   ExpectError("local t = {} t.map = {t} return t", "stack limit");
