@@ -153,7 +153,9 @@ class TombstonesTest(ServerTest):
         node = self.start_node("--redis-command-timeout", "5m")
         for score in range(30):
             node.call("EVAL", "for i = 1, 1e4 do redis.call('ZADD', 'z', ARGV[1], ARGV[1] .. ':' .. i) end", 0, score)
-        self.connect(node).pipeline("SET k 1", "ZREMRANGEBYRANK z 1 -1", "DEL k")
+        client = self.connect(node)
+        client.socket.settimeout(300)  # With AddressSanitizer, the removal takes about a minute.
+        client.pipeline("SET k 1", "ZREMRANGEBYRANK z 1 -1", "DEL k")
         tombstones = lambda: int(node.json("status").get("tombstones", 0))
         wait_for("the tombstones of the elements to go", lambda: tombstones() <= 1, timeout_s=300)
         self.assertEqual(tombstones(), 1)
